@@ -1,4 +1,4 @@
-//! [`Client`], and the one way by which every call goes.
+//! [`Client`] and the retry and authentication path shared by all calls.
 
 mod members;
 
@@ -22,14 +22,14 @@ use tonic::{
 
 use crate::{
     ClientConfig, Error, User,
-    outcome::{self, Asked},
+    outcome::{self, RequestInfo},
     session::Session,
 };
 
-/// A call gets so many tokens before it is told that none of them was good.
+/// Maximum number of auth tokens that a call tries before failing.
 const TOKENS_MAX: u32 = 3;
 
-/// A client of one cluster. Clones share everything and cost nothing.
+/// A client for one cluster. Clones are cheap and share all state.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -39,30 +39,30 @@ struct Shared {
     pool: Pool<()>,
     session: Session,
     request_timeout: Duration,
-    /// What follows the members, if anything does. It ends with the last clone.
-    following: OnceLock<JoinSet<()>>,
+    /// The member discovery task, if started. Aborted when the last clone is dropped.
+    member_discovery: OnceLock<JoinSet<()>>,
 }
 
-/// How a call is made.
+/// Retry and timeout options for a call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Plan {
+pub(crate) struct CallOptions {
     safety: Safety,
-    /// The revision that it names; 0: none.
+    /// The requested revision, or 0 if there is no specific one.
     revision: i64,
-    /// Whether the answer is a stream, which may outlive the deadline.
+    /// Whether the response is a stream, which may outlive the deadline.
     stream: bool,
-    /// Its deadline, when it is not the client's.
+    /// Overrides the client's request timeout.
     timeout: Option<Duration>,
 }
 
-impl Plan {
+impl CallOptions {
     pub(crate) const READ: Self = Self { safety: Safety::Read, revision: 0, stream: false, timeout: None };
-    /// A write that must not be repeated blindly.
+    /// A write that is not safe to retry after an unknown outcome.
     pub(crate) const ONCE: Self = Self { safety: Safety::Once, ..Self::READ };
-    /// A write that may.
+    /// An idempotent write.
     pub(crate) const REPEATABLE: Self = Self { safety: Safety::Idempotent, ..Self::READ };
 
-    pub(crate) const fn at(self, revision: i64) -> Self {
+    pub(crate) const fn at_revision(self, revision: i64) -> Self {
         Self { revision, ..self }
     }
 
@@ -70,12 +70,12 @@ impl Plan {
         Self { stream: true, ..self }
     }
 
-    pub(crate) const fn within(self, timeout: Duration) -> Self {
+    pub(crate) const fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
-    fn asked(self) -> Asked {
-        Asked { revision: self.revision, read: self.safety == Safety::Read }
+    fn request_info(self) -> RequestInfo {
+        RequestInfo { revision: self.revision, read_only: self.safety == Safety::Read }
     }
 }
 
@@ -87,42 +87,44 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client that connects with its first call, so that it may be made before the cluster is up. Each client asks a
-    /// node of its own choice for as long as that is well.
+    /// Creates a client that connects on its first call, so the cluster need not be up yet. Each client picks
+    /// a random node and uses it while it is healthy.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a configuration that can never work.
+    /// [`Error::Invalid`] if the configuration is invalid.
     pub fn new(config: ClientConfig) -> Result<Self, Error> {
-        let home: u16 = rand::random();
-        let pool = Pool::new(config.dialer(), &config.endpoints, home.into())?;
-        let (session, request_timeout) = (Session::new(config.user), config.request_timeout);
-        Ok(Self { shared: Arc::new(Shared { pool, session, request_timeout, following: OnceLock::new() }) })
+        let preferred_node: u16 = rand::random();
+        let pool = Pool::new(config.dialer(), &config.endpoints, preferred_node.into())?;
+        let session = Session::new(config.user);
+        let request_timeout = config.request_timeout;
+        Ok(Self {
+            shared: Arc::new(Shared { pool, session, request_timeout, member_discovery: OnceLock::new() }),
+        })
     }
 
-    /// A client that has reached a node.
+    /// Creates a client and connects to a node.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a configuration that can never work, [`Error::Unavailable`] when no node can be reached.
+    /// [`Error::Invalid`] if the configuration is invalid, [`Error::Unavailable`] if no node is reachable.
     pub async fn connect(config: ClientConfig) -> Result<Self, Error> {
         let client = Self::new(config)?;
         let connected = client.shared.pool.connect(client.shared.request_timeout).await;
         connected.map(|()| client).map_err(|source| Error::Unavailable { source })
     }
 
-    /// How long a call may take.
     pub(crate) fn request_timeout(&self) -> Duration {
         self.shared.request_timeout
     }
 
-    /// The node is not asked again before the others were.
-    pub(crate) fn leave(&self, node: &Node<()>) {
+    /// Avoids `node` until the other nodes have been tried.
+    pub(crate) fn fail_over_from(&self, node: &Node<()>) {
         self.shared.pool.leave(Route::Replica, node);
     }
 
-    /// Makes a call: attempt after attempt until one is answered, refused, in doubt, or out of time.
+    /// Sends a request, retrying until it succeeds, is rejected, becomes indeterminate or times out.
     pub(crate) async fn call<T, R, F>(
         &self,
-        plan: Plan,
+        options: CallOptions,
         message: T,
         send: impl Fn(Channel, Request<T>) -> F,
     ) -> Result<R, Error>
@@ -130,13 +132,13 @@ impl Client {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        Ok(self.call_node(plan, message, send).await?.1)
+        Ok(self.call_node(options, message, send).await?.1)
     }
 
-    /// Like [`Client::call`], and says which node answered.
+    /// Like [`Client::call`], but also returns the node that responded.
     pub(crate) async fn call_node<T, R, F>(
         &self,
-        plan: Plan,
+        options: CallOptions,
         message: T,
         send: impl Fn(Channel, Request<T>) -> F,
     ) -> Result<(Arc<Node<()>>, R), Error>
@@ -144,30 +146,30 @@ impl Client {
         T: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let deadline = Instant::now() + plan.timeout.unwrap_or(self.shared.request_timeout);
-        let mut tokens = 0;
+        let deadline = Instant::now() + options.timeout.unwrap_or(self.shared.request_timeout);
+        let mut tokens_tried = 0;
         loop {
             let token = self.token(deadline).await?;
             let stale = AtomicBool::new(false);
             let attempt = |attempt: &Attempt<()>| {
-                // A stream has a deadline for its opening alone, of which the server must not hear.
-                let told = (!plan.stream).then_some(attempt.left);
-                send(attempt.node.channel(), request(message.clone(), token.clone(), told))
+                // The deadline covers only opening a stream, so it must not be sent to the server.
+                let server_timeout = (!options.stream).then_some(attempt.left);
+                send(attempt.node.channel(), build_request(message.clone(), token.clone(), server_timeout))
             };
-            let judge = |status: &Status, endpoint: &str| {
+            let classify = |status: &Status, endpoint: &str| {
                 stale.store(outcome::needs_token(status), Ordering::Relaxed);
-                outcome::of(status, endpoint, plan.asked())
+                outcome::classify_status(status, endpoint, options.request_info())
             };
-            let retries = self.retries(plan.safety, deadline);
-            match until_answered(retries, attempt, judge).await {
+            let retries = self.retries(options.safety, deadline);
+            match until_answered(retries, attempt, classify).await {
                 Err(Error::Denied { message }) => {
-                    tokens += 1;
-                    // Without a token, a node takes the call for that of whom the client's certificate names.
+                    tokens_tried += 1;
+                    // Without a token, the node authenticates the call as the user in the client certificate.
                     let stale = stale.into_inner() || token.is_none();
-                    if !stale || !self.shared.session.is_known() || tokens >= TOKENS_MAX {
+                    if !stale || !self.shared.session.has_user() || tokens_tried >= TOKENS_MAX {
                         return Err(Error::Denied { message });
                     }
-                    self.shared.session.forget(token).await;
+                    self.shared.session.invalidate(token).await;
                 }
                 other => return other,
             }
@@ -175,46 +177,52 @@ impl Client {
     }
 
     fn retries(&self, safety: Safety, deadline: Instant) -> Retries<'_, ()> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        Retries::new(&self.shared.pool, Route::Replica, safety, left)
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        Retries::new(&self.shared.pool, Route::Replica, safety, remaining)
     }
 
     async fn token(&self, deadline: Instant) -> Result<Option<MetadataValue<Ascii>>, Error> {
         self.shared.session.token(async |user| self.authenticate(user, deadline).await).await
     }
 
-    /// The token for a user; none where the cluster asks nobody for one.
+    /// Fetches a token for `user`. Returns `None` if the cluster has authentication disabled.
     async fn authenticate(
         &self,
         user: &User,
         deadline: Instant,
     ) -> Result<Option<MetadataValue<Ascii>>, Error> {
-        let asked = AuthenticateRequest { name: user.name.clone(), password: user.password.clone() };
+        let credentials = AuthenticateRequest { name: user.name.clone(), password: user.password.clone() };
         let attempt = |attempt: &Attempt<()>| {
-            let (channel, request) =
-                (attempt.node.channel(), request(asked.clone(), None, Some(attempt.left)));
+            let channel = attempt.node.channel();
+            let request = build_request(credentials.clone(), None, Some(attempt.left));
             async move {
                 match AuthClient::new(channel).authenticate(request).await {
-                    Err(status) if outcome::auth_is_off(&status) => Ok(Response::new(None)),
-                    answer => Ok(answer?.map(|answer| Some(answer.token))),
+                    Err(status) if outcome::is_auth_disabled(&status) => Ok(Response::new(None)),
+                    response => Ok(response?.map(|response| Some(response.token))),
                 }
             }
         };
-        let judge = |status: &Status, endpoint: &str| outcome::of(status, endpoint, Plan::READ.asked());
-        let (node, token) = until_answered(self.retries(Safety::Read, deadline), attempt, judge).await?;
-        token.map(|token| header(&node.address, &token)).transpose()
+        let classify = |status: &Status, endpoint: &str| {
+            outcome::classify_status(status, endpoint, CallOptions::READ.request_info())
+        };
+        let (node, token) = until_answered(self.retries(Safety::Read, deadline), attempt, classify).await?;
+        token.map(|token| token_header(&node.address, &token)).transpose()
     }
 }
 
-fn header(endpoint: &str, token: &str) -> Result<MetadataValue<Ascii>, Error> {
+fn token_header(endpoint: &str, token: &str) -> Result<MetadataValue<Ascii>, Error> {
     let mut value = MetadataValue::try_from(token)
         .map_err(|_malformed| Error::protocol(endpoint, "a token that is not a valid header value"))?;
     value.set_sensitive(true);
     Ok(value)
 }
 
-/// A request with the caller's token, for a node that knows a leader.
-fn request<T>(message: T, token: Option<MetadataValue<Ascii>>, timeout: Option<Duration>) -> Request<T> {
+/// Builds a request that carries the auth token and requires the node to have a leader.
+fn build_request<T>(
+    message: T,
+    token: Option<MetadataValue<Ascii>>,
+    timeout: Option<Duration>,
+) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     if let Some(token) = token {

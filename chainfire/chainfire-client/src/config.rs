@@ -13,20 +13,20 @@ pub struct ClientConfig {
     pub tls: Option<Tls>,
     /// The name that the nodes' certificates are checked against, when it is not the endpoint's host.
     pub tls_domain: Option<String>,
-    /// Who calls, where the cluster asks for a password. Never sent in plaintext to another machine.
+    /// Credentials for password authentication. Never sent in plaintext to another host.
     pub user: Option<User>,
-    /// Longest time that a call takes, all retries included. Streams are exempt; opening one is not.
+    /// Timeout for a call, including all retries. For a stream, it covers only opening it.
     pub request_timeout: Duration,
-    /// Longest time until a connection is made, before the next node is tried.
+    /// Timeout for connecting to one node before trying the next.
     pub connect_timeout: Duration,
 }
 
 /// A user of the cluster.
 #[derive(Clone)]
 pub struct User {
-    /// Its name.
+    /// The user name.
     pub name: String,
-    /// Its password.
+    /// The user's password.
     pub password: String,
 }
 
@@ -43,7 +43,7 @@ impl Default for ClientConfig {
     }
 }
 
-/// Shows no secrets.
+/// Redacts secrets.
 impl fmt::Debug for ClientConfig {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("ClientConfig")
@@ -57,7 +57,7 @@ impl fmt::Debug for ClientConfig {
     }
 }
 
-/// Shows no secrets.
+/// Redacts the password.
 impl fmt::Debug for User {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("User").field("name", &self.name).finish_non_exhaustive()
@@ -65,10 +65,9 @@ impl fmt::Debug for User {
 }
 
 impl ClientConfig {
-    /// What makes connections with these credentials.
     pub(crate) fn dialer(&self) -> Dialer {
-        let secret = self.user.is_some();
-        Dialer::new(self.tls.as_ref(), self.tls_domain.as_deref(), secret, self.connect_timeout)
+        let has_password = self.user.is_some();
+        Dialer::new(self.tls.as_ref(), self.tls_domain.as_deref(), has_password, self.connect_timeout)
     }
 }
 
@@ -77,11 +76,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_not_shown() {
+    fn debug_output_redacts_secrets() {
         let tls = Tls { ca: b"ca".to_vec(), identity: Some((b"cert".to_vec(), b"SECRET".to_vec())) };
         let user = User { name: "root".to_owned(), password: "SECRET".to_owned() };
         let config = ClientConfig { tls: Some(tls), user: Some(user), ..ClientConfig::default() };
-        let shown = format!("{config:?}");
-        assert!(shown.contains("root") && !shown.contains("SECRET"), "{shown}");
+        let output = format!("{config:?}");
+        assert!(output.contains("root") && !output.contains("SECRET"), "{output}");
     }
 }

@@ -3,86 +3,86 @@
 use photon_dial::{BadSetting, CallError, NodeError};
 use tonic::Code;
 
-/// Why a call did not do what was asked.
+/// An error from a client call.
 #[derive(Debug, thiserror::Error)]
 #[expect(clippy::error_impl_error, reason = "the crate's only error; callers name it with the crate")]
 pub enum Error {
-    /// The caller's input is not accepted; nothing was changed.
+    /// The input is invalid. Nothing was changed.
     #[error("{field}: {found} is not accepted; accepted: {accepted}")]
     Invalid {
         /// The field of the request or of the configuration.
         field: &'static str,
-        /// What it held.
+        /// The rejected value.
         found: String,
-        /// What it may hold.
+        /// A description of the accepted values.
         accepted: String,
     },
-    /// The request, or its answer, is over a limit of the server or of this client; nothing was changed.
+    /// The request or response exceeds a server or client size limit. Nothing was changed.
     #[error("{message}")]
     TooLarge {
-        /// What is too large, in the words of who refused it.
+        /// The error message from the side that enforced the limit.
         message: String,
     },
-    /// What the call is about does not exist, e.g. a lease.
+    /// The requested resource, such as a lease, does not exist.
     #[error("{message}")]
     NotFound {
-        /// What does not exist, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The server's space is used up; nothing was written.
+    /// The server is out of space. Nothing was written.
     #[error("{message}")]
     NoSpace {
-        /// What is full, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// History does not reach back so far: read anew.
+    /// The revision has been compacted. The caller must read the current state again.
     #[error("revision {requested} is compacted; read again")]
     TooOld {
-        /// The revision that was asked for.
+        /// The requested revision.
         requested: i64,
-        /// The oldest revision there is; 0: the server did not say.
+        /// The oldest available revision, or 0 if the server did not report it.
         oldest: i64,
     },
-    /// The state of the cluster does not allow it now; repeating alone does not help.
+    /// The cluster's current state does not allow the operation. Retrying alone does not help.
     #[error("{message}")]
     NotNow {
-        /// Why, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// The caller may not do this, or is not known.
+    /// The caller is unauthenticated or lacks permission.
     #[error("{message}")]
     Denied {
-        /// What was denied, in the server's words.
+        /// The server's error message.
         message: String,
     },
-    /// It did not happen: no node could do it before the deadline.
+    /// No node could serve the request before the deadline. It was not executed.
     #[error("the cluster is unavailable; nothing was done")]
     Unavailable {
-        /// The last thing that went wrong.
+        /// The last attempt's error.
         source: NodeError,
     },
-    /// It may or may not have happened.
+    /// The request may or may not have been executed.
     #[error("the outcome is unknown: it may or may not have happened")]
     Indeterminate {
-        /// The last thing that went wrong.
+        /// The last attempt's error.
         source: NodeError,
     },
-    /// The server answered what etcd's API does not allow.
+    /// The server's response violates the etcd API.
     #[error("the response does not conform to the etcd v3 API")]
     Protocol {
-        /// What was answered.
+        /// The node and a description of the violation.
         source: NodeError,
     },
 }
 
 impl Error {
-    /// Whether the request was judged and refused, so that the same request meets the same refusal. False when the
-    /// cluster was away ([`Error::Unavailable`]: it did not happen) and when nobody knows ([`Error::Indeterminate`]).
+    /// Whether the request was definitely rejected, so a retry would fail the same way. False for
+    /// [`Error::Unavailable`] and [`Error::Indeterminate`].
     pub fn is_definite(&self) -> bool {
         !matches!(self, Self::Unavailable { .. } | Self::Indeterminate { .. })
     }
 
-    /// The gRPC code of this kind of failure, for those who tell kinds apart by codes.
+    /// The gRPC status code that corresponds to this error.
     pub fn code(&self) -> Code {
         match self {
             Self::Invalid { .. } => Code::InvalidArgument,
@@ -112,7 +112,7 @@ impl CallError for Error {
 }
 
 impl From<BadSetting> for Error {
-    fn from(bad: BadSetting) -> Self {
-        Self::Invalid { field: bad.field, found: bad.found, accepted: bad.accepted }
+    fn from(setting: BadSetting) -> Self {
+        Self::Invalid { field: setting.field, found: setting.found, accepted: setting.accepted }
     }
 }

@@ -1,4 +1,4 @@
-//! Leases: granting, ending, asking, and keeping one alive.
+//! Granting, revoking, querying and renewing leases.
 
 use std::time::Duration;
 
@@ -10,12 +10,10 @@ use futures::stream;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Request, Response, Status, transport::Channel};
 
-use crate::{Client, Error, client::Plan};
+use crate::{Client, Error, client::CallOptions};
 
-/// A lease is renewed so many times before it would end.
-const RENEWALS: u32 = 3;
-/// Between two attempts to renew it.
-const PAUSE: Duration = Duration::from_millis(250);
+const RENEWALS_PER_TTL: u32 = 3;
+const RENEW_RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Keeps one lease alive while it is awaited.
 #[derive(Debug)]
@@ -25,95 +23,91 @@ pub struct KeepAlive {
 }
 
 impl Client {
-    /// Grants a lease of so many seconds; returns its number and the time that the server gave it. An attempt in doubt
-    /// is repeated: what it leaves behind is a lease that nobody keeps.
-    ///
-    /// # Errors
-    /// Any [`Error`].
+    /// Grants a lease of `ttl_s` seconds. Returns its ID and the TTL that the server chose. An indeterminate
+    /// attempt is retried, which at worst leaves an unused lease to expire.
     pub async fn grant(&self, ttl_s: i64) -> Result<(i64, i64), Error> {
         let send = |channel, request| async move { LeaseClient::new(channel).lease_grant(request).await };
-        let answer = self.call(Plan::REPEATABLE, LeaseGrantRequest { ttl: ttl_s, id: 0 }, send).await?;
-        Ok((answer.id, answer.ttl))
+        let response =
+            self.call(CallOptions::REPEATABLE, LeaseGrantRequest { ttl: ttl_s, id: 0 }, send).await?;
+        Ok((response.id, response.ttl))
     }
 
-    /// Ends a lease, and with it its keys. That there is none is no error.
-    ///
-    /// # Errors
-    /// Any [`Error`].
+    /// Revokes a lease and deletes its keys. Succeeds if the lease does not exist.
     pub async fn revoke(&self, id: i64) -> Result<(), Error> {
         let send = |channel, request| async move { LeaseClient::new(channel).lease_revoke(request).await };
-        match self.call(Plan::REPEATABLE, LeaseRevokeRequest { id }, send).await {
+        match self.call(CallOptions::REPEATABLE, LeaseRevokeRequest { id }, send).await {
             Ok(_) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
-    /// Seconds that are left of a lease; `None`: there is no such lease.
-    ///
-    /// # Errors
-    /// Any [`Error`] but an unknown outcome.
+    /// Returns the lease's remaining TTL in seconds, or `None` if it does not exist.
     pub async fn time_to_live(&self, id: i64) -> Result<Option<i64>, Error> {
         let send =
             |channel, request| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
-        let answer = self.call(Plan::READ, LeaseTimeToLiveRequest { id, keys: false }, send).await?;
-        Ok((answer.ttl >= 0).then_some(answer.ttl))
+        let response = self.call(CallOptions::READ, LeaseTimeToLiveRequest { id, keys: false }, send).await?;
+        Ok((response.ttl >= 0).then_some(response.ttl))
     }
 
-    /// Keeps a lease alive.
+    /// Returns a handle for renewing the lease.
     pub fn keep_alive(&self, id: i64) -> KeepAlive {
         KeepAlive { client: self.clone(), id }
     }
 }
 
 impl KeepAlive {
-    /// Renews the lease once; returns the time that it has from now on.
+    /// Renews the lease once and returns its new TTL.
     ///
     /// # Errors
-    /// [`Error::NotFound`] when it has ended, and any other but an unknown outcome.
+    /// [`Error::NotFound`] if the lease has expired or was revoked, or any other [`Error`] except
+    /// [`Error::Indeterminate`].
     pub async fn renew(&self) -> Result<Duration, Error> {
-        self.renew_within(self.client.request_timeout()).await
+        self.renew_with_timeout(self.client.request_timeout()).await
     }
 
-    async fn renew_within(&self, timeout: Duration) -> Result<Duration, Error> {
-        let plan = Plan::READ.streaming().within(timeout);
-        let answer = self.client.call(plan, LeaseKeepAliveRequest { id: self.id }, renewed).await?;
-        let ttl_s = u64::try_from(answer.ttl).unwrap_or(0);
+    async fn renew_with_timeout(&self, timeout: Duration) -> Result<Duration, Error> {
+        let options = CallOptions::READ.streaming().with_timeout(timeout);
+        let response =
+            self.client.call(options, LeaseKeepAliveRequest { id: self.id }, send_keep_alive).await?;
+        let ttl_s = u64::try_from(response.ttl).unwrap_or(0);
         if ttl_s == 0 {
             return Err(Error::NotFound { message: format!("lease {:x} has ended", self.id) });
         }
         Ok(Duration::from_secs(ttl_s))
     }
 
-    /// Renews the lease again and again. Returns once it is not certain any more that it lives: [`Error::NotFound`] when
-    /// it has ended, or why nobody confirmed it for as long as it had left.
+    /// Renews the lease until it may have been lost. Returns [`Error::NotFound`] if it expired or was
+    /// revoked, and otherwise the error that prevented a renewal within the TTL.
     pub async fn until_lost(&self) -> Error {
-        // What was there before is not known, so the first renewal has a call's time.
-        let mut ends = Instant::now() + self.client.request_timeout();
+        // The remaining TTL is unknown, so the first renewal uses the request timeout.
+        let mut expires_at = Instant::now() + self.client.request_timeout();
         loop {
-            let asked = Instant::now();
-            match self.renew_within(ends.saturating_duration_since(asked)).await {
+            let sent_at = Instant::now();
+            match self.renew_with_timeout(expires_at.saturating_duration_since(sent_at)).await {
                 Ok(ttl) => {
-                    // The server's time began after the question was sent.
-                    ends = asked + ttl;
-                    sleep_until(asked + ttl / RENEWALS).await;
+                    // The server restarted the TTL after the request was sent, so this estimate is safe.
+                    expires_at = sent_at + ttl;
+                    sleep_until(sent_at + ttl / RENEWALS_PER_TTL).await;
                 }
-                Err(error) if error.is_definite() || Instant::now() + PAUSE >= ends => return error,
+                Err(error) if error.is_definite() || Instant::now() + RENEW_RETRY_DELAY >= expires_at => {
+                    return error;
+                }
                 Err(error) => {
                     tracing::warn!(%error, lease = self.id, "a lease could not be renewed yet");
-                    sleep(PAUSE).await;
+                    sleep(RENEW_RETRY_DELAY).await;
                 }
             }
         }
     }
 }
 
-/// Opens a stream for one renewal and reads its answer.
-async fn renewed(
+/// Opens a keep-alive stream for a single renewal and reads the response.
+async fn send_keep_alive(
     channel: Channel,
     request: Request<LeaseKeepAliveRequest>,
 ) -> Result<Response<LeaseKeepAliveResponse>, Status> {
-    let once = request.map(|request| stream::iter([request]));
-    let mut answers = LeaseClient::new(channel).lease_keep_alive(once).await?.into_inner();
-    let answer = answers.message().await?;
-    answer.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without an answer"))
+    let stream_request = request.map(|request| stream::iter([request]));
+    let mut responses = LeaseClient::new(channel).lease_keep_alive(stream_request).await?.into_inner();
+    let response = responses.message().await?;
+    response.map(Response::new).ok_or_else(|| Status::unavailable("the stream ended without an answer"))
 }

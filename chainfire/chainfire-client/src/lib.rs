@@ -1,21 +1,22 @@
-//! A client of etcd's v3 API, for ChainFire and for etcd itself: every call has a deadline and goes on at another node,
-//! and only what cannot take effect twice is tried again.
+//! An etcd v3 client for ChainFire and etcd. Every call has a deadline and fails over to other nodes. A
+//! request is retried only if it cannot take effect twice.
 //!
-//! Start from [`Client`]. What it promises:
+//! Start with [`Client`]. Its guarantees:
 //!
-//! - **A write that may have happened is never told as one that failed**: that is [`Error::Indeterminate`], and it
-//!   alone. [`Error::Unavailable`] means that nothing was written. The API has no ids for writes, so resolving a write
-//!   in doubt is its caller's work; a transaction that does nothing the second time is sent by
-//!   [`Client::txn_repeatable`], until it is known.
-//! - **Nodes without a leader are left**: every request says that it needs one, so that a node which is cut off refuses
-//!   it at once instead of keeping it until nobody knows what became of it.
-//! - **Pages of a scan are of one revision** ([`Client::page`]); **watches resume** over lost connections and new
-//!   leaders, and deliver whole revisions, once, in order ([`Client::watch`]).
+//! - **A write that may have been committed is never reported as failed.** Only [`Error::Indeterminate`]
+//!   represents that case; [`Error::Unavailable`] means that nothing was written. The API has no request IDs,
+//!   so the caller must resolve an indeterminate write. [`Client::txn_repeatable`] retries an idempotent
+//!   transaction until its outcome is known.
+//! - **Nodes without a leader are skipped.** Every request requires a leader, so a partitioned node rejects
+//!   it immediately instead of letting it time out with an unknown outcome.
+//! - **All pages of a scan are read at one revision** ([`Client::page`]).
+//! - **Watches resume** after connection loss and leader changes, and deliver whole revisions exactly once,
+//!   in order ([`Client::watch`]).
+//! - **A key claimed under a lease has one holder at a time** ([`Client::claim`]).
+//! - **Service discovery** uses a [`Registry`], whose records any etcd client can read.
 //!
-//! - **One holder at a time** has a key that is claimed under a lease ([`Client::claim`]).
-//! - **Services find each other** by a [`Registry`], whose records any client of etcd's can read.
-//!
-//! It has no background tasks: a watch works while it is polled, and a lease is kept by whoever awaits [`KeepAlive`].
+//! Watches and leases have no background tasks: a watch makes progress while it is polled, and a lease is
+//! renewed while the caller awaits [`KeepAlive`].
 
 mod claim;
 mod client;

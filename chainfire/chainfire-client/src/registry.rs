@@ -1,13 +1,13 @@
 //! Service discovery: instances register under leases, and callers resolve them.
 //!
-//! An instance's record is `/registry/<service>/<id>`, JSON of an [`Instance`], under a lease: it ends with the process
-//! that keeps it. Beside them stand the verdicts, `/registry/.verdicts/<node>`: ChainFire's leader writes one when it has
-//! found a machine dead, long before the leases of its instances end, and takes it back when the machine is there again.
-//! Readers leave the instances of such a node out. Whether a verdict is just (several ways of asking, never half of a
-//! service, nodes that fail again and again) is the leader's care and nobody else's.
+//! Each [`Instance`] is stored as JSON at `/registry/<service>/<id>` under a lease, so the record expires
+//! when its process stops. When ChainFire's leader detects a dead node, it writes a *verdict* to
+//! `/registry/.verdicts/<node>`, long before the instances' leases expire, and deletes it when the node
+//! recovers. Readers exclude the instances on such nodes. The leader alone guards against wrong verdicts: it
+//! uses several probes, never removes half of a service, and handles flapping nodes.
 //!
-//! It has no tasks of its own: a registration is kept by whoever awaits [`Registration::keep`], and a [`Resolver`] is
-//! current while [`Resolver::keep`] is awaited.
+//! The registry has no background tasks. A registration stays alive while [`Registration::keep`] is awaited,
+//! and a [`Resolver`] stays current while [`Resolver::keep`] is awaited.
 
 mod catalog;
 mod instance;
@@ -30,7 +30,7 @@ pub use self::{
 };
 use crate::{Client, Error, PageRequest};
 
-/// Records in one page.
+/// Number of records per page.
 const PAGE_RECORDS: u32 = 1_000;
 
 /// The registry of a cluster.
@@ -40,50 +40,45 @@ pub struct Registry {
 }
 
 impl Registry {
-    /// The registry that this client's cluster holds.
+    /// Creates a handle to the registry in the client's cluster.
     pub fn new(client: Client) -> Self {
         Self { client }
     }
 
-    /// Registers an instance. It stays for as long as [`Registration::keep`] is awaited, and for `ttl` after that.
+    /// Registers an instance. It stays registered while [`Registration::keep`] is awaited, and for `ttl`
+    /// afterwards.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an instance or a `ttl` that cannot be registered, and any other.
+    /// [`Error::Invalid`] if the instance or `ttl` is invalid, or any other [`Error`].
     pub async fn register(&self, instance: Instance, ttl: Duration) -> Result<Registration, Error> {
-        Registration::begin(self.client.clone(), instance, ttl).await
+        Registration::register(self.client.clone(), instance, ttl).await
     }
 
-    /// Everything that is registered, and every verdict, of one revision.
-    ///
-    /// # Errors
-    /// Any [`Error`] but an unknown outcome.
+    /// Reads all instances and verdicts at a single revision.
     pub async fn everything(&self) -> Result<Catalog, Error> {
         let mut catalog = Catalog::default();
         self.read(&mut catalog, everything(), 0).await?;
         Ok(catalog)
     }
 
-    /// The instances of one service and every verdict, of one revision, and which that is.
-    ///
-    /// # Errors
-    /// Any [`Error`] but an unknown outcome.
+    /// Reads one service's instances and all verdicts at a single revision. Also returns that revision.
     pub async fn of_service(&self, service: &str) -> Result<(Catalog, i64), Error> {
         keys::check_name("service", service)?;
         let mut catalog = Catalog::default();
-        let revision = self.read(&mut catalog, keys::of_service(service), 0).await?;
+        let revision = self.read(&mut catalog, keys::service_range(service), 0).await?;
         self.read(&mut catalog, keys::verdicts(), revision).await?;
         Ok((catalog, revision))
     }
 
-    /// One that knows a service's instances while [`Resolver::keep`] is awaited.
+    /// Creates a resolver that tracks the service's instances while [`Resolver::keep`] is awaited.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for a name that no service can have.
+    /// [`Error::Invalid`] if the service name is invalid.
     pub fn resolver(&self, service: impl Into<String>) -> Result<Resolver, Error> {
         Resolver::new(self.clone(), service.into())
     }
 
-    /// Reads a range page by page; returns the revision that all of it is of.
+    /// Reads all pages of a range into `catalog`. Returns the revision they were read at.
     async fn read(&self, catalog: &mut Catalog, range: KeyRange, revision: i64) -> Result<i64, Error> {
         let mut request = PageRequest { range, limit: PAGE_RECORDS, revision };
         loop {

@@ -1,51 +1,50 @@
-//! Tracks a watch's position, and assembles its responses into whole revisions. Pure.
+//! Tracks a watch's position and assembles its responses into whole revisions. No I/O.
 //!
-//! A server may send several revisions in one answer, one revision in several answers (fragments), and, after a lost
-//! connection, some of it again.
+//! A server may send several revisions in one response, split one revision into fragments, and repeat events
+//! after a reconnect.
 
 use chainfire_proto::{etcdserverpb::WatchResponse, mvccpb::Event};
 
-/// Events of one revision that are kept until its last fragment has come; no server takes larger transactions.
+/// Maximum size of the events buffered for one revision. No server accepts larger transactions.
 const EVENTS_BYTES_MAX: usize = 256 << 20;
 
-/// One whole revision, as far as it touched what is watched. Without events it is progress: everything up to it has
-/// been delivered.
+/// All events of one revision in the watched range. A revision without events is a progress notification:
+/// everything up to it has been delivered.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Revision {
-    /// Its number.
+    /// The revision number.
     pub revision: i64,
-    /// What it changed, each key once.
+    /// The changes, at most one per key.
     pub events: Vec<Event>,
 }
 
-/// Why answers are no watch's.
+/// A protocol violation in a watch stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Disorder {
+pub(crate) enum AssemblyError {
     #[error("an event of revision {found} came after one of revision {after}")]
-    Backwards { found: i64, after: i64 },
+    OutOfOrder { found: i64, after: i64 },
     #[error("revision {0} is larger than this client takes")]
     TooLarge(i64),
     #[error("an event names no record")]
-    Nameless,
+    MissingKeyValue,
 }
 
-/// Joins answers to revisions.
+/// Assembles watch responses into whole revisions.
 #[derive(Debug)]
-pub(crate) struct Joiner {
+pub(crate) struct RevisionAssembler {
     /// The first revision that was not delivered.
     next: i64,
-    /// One whose end has not come yet.
+    /// The revision whose last fragment has not arrived yet.
     partial: Option<Revision>,
     bytes: usize,
 }
 
-impl Joiner {
-    /// Delivers from revision `next` on.
-    pub(crate) fn from(next: i64) -> Self {
+impl RevisionAssembler {
+    pub(crate) fn starting_at(next: i64) -> Self {
         Self { next, partial: None, bytes: 0 }
     }
 
-    /// Where the next connection has to begin. What had come of a revision in part comes again.
+    /// Discards any partial revision and returns the revision at which the next connection must start.
     pub(crate) fn resume(&mut self) -> i64 {
         self.partial = None;
         self.next
@@ -56,19 +55,19 @@ impl Joiner {
         self.next - 1
     }
 
-    /// The revisions that an answer completes.
-    pub(crate) fn take(&mut self, answer: WatchResponse) -> Result<Vec<Revision>, Disorder> {
-        let mut whole = Vec::new();
-        for event in answer.events {
-            self.add(event, &mut whole)?;
+    /// Adds a response and returns the revisions that it completes.
+    pub(crate) fn push_response(&mut self, response: WatchResponse) -> Result<Vec<Revision>, AssemblyError> {
+        let mut completed = Vec::new();
+        for event in response.events {
+            self.add(event, &mut completed)?;
         }
-        if !answer.fragment {
-            self.complete(&mut whole);
+        if !response.fragment {
+            self.complete(&mut completed);
         }
-        Ok(whole)
+        Ok(completed)
     }
 
-    /// Notes that nothing up to this revision is missing; `None`: that is not new.
+    /// Records a progress notification. Returns `None` if it does not advance the watch.
     pub(crate) fn progress(&mut self, revision: i64) -> Option<Revision> {
         (self.partial.is_none() && revision >= self.next).then(|| {
             self.next = revision + 1;
@@ -76,38 +75,38 @@ impl Joiner {
         })
     }
 
-    fn add(&mut self, event: Event, whole: &mut Vec<Revision>) -> Result<(), Disorder> {
-        let found = event.kv.as_ref().ok_or(Disorder::Nameless)?.mod_revision;
+    fn add(&mut self, event: Event, completed: &mut Vec<Revision>) -> Result<(), AssemblyError> {
+        let found = event.kv.as_ref().ok_or(AssemblyError::MissingKeyValue)?.mod_revision;
         if found < self.next {
             return Ok(());
         }
         if let Some(after) = self.partial.as_ref().map(|partial| partial.revision) {
             if found < after {
-                return Err(Disorder::Backwards { found, after });
+                return Err(AssemblyError::OutOfOrder { found, after });
             }
             if found > after {
-                self.complete(whole);
+                self.complete(completed);
             }
         }
-        self.bytes += bytes(&event);
+        self.bytes += event_size(&event);
         if self.bytes > EVENTS_BYTES_MAX {
-            return Err(Disorder::TooLarge(found));
+            return Err(AssemblyError::TooLarge(found));
         }
         let partial = self.partial.get_or_insert_with(|| Revision { revision: found, events: Vec::new() });
         partial.events.push(event);
         Ok(())
     }
 
-    fn complete(&mut self, whole: &mut Vec<Revision>) {
+    fn complete(&mut self, completed: &mut Vec<Revision>) {
         self.bytes = 0;
         if let Some(revision) = self.partial.take() {
             self.next = revision.revision + 1;
-            whole.push(revision);
+            completed.push(revision);
         }
     }
 }
 
-fn bytes(event: &Event) -> usize {
+fn event_size(event: &Event) -> usize {
     let records = event.kv.iter().chain(&event.prev_kv);
     records.map(|record| record.key.len() + record.value.len()).sum()
 }
@@ -124,72 +123,82 @@ mod tests {
         Event { kv: Some(kv), ..Event::default() }
     }
 
-    fn answer(events: &[(i64, u8)], fragment: bool) -> WatchResponse {
+    fn watch_response(events: &[(i64, u8)], fragment: bool) -> WatchResponse {
         let events = events.iter().map(|(revision, key)| event(*revision, *key)).collect();
         WatchResponse { events, fragment, ..WatchResponse::default() }
     }
 
-    fn numbers(revisions: &[Revision]) -> Vec<(i64, usize)> {
+    fn event_counts(revisions: &[Revision]) -> Vec<(i64, usize)> {
         revisions.iter().map(|revision| (revision.revision, revision.events.len())).collect()
     }
 
     #[test]
     fn fragments_of_a_revision_are_joined() {
-        let mut joiner = Joiner::from(3);
-        assert_eq!(numbers(&joiner.take(answer(&[(3, 1), (4, 1)], true)).unwrap()), [(3, 1)]);
-        assert_eq!(numbers(&joiner.take(answer(&[(4, 2)], true)).unwrap()), []);
-        assert_eq!(numbers(&joiner.take(answer(&[(4, 3), (6, 1)], false)).unwrap()), [(4, 3), (6, 1)]);
-        assert_eq!(joiner.delivered(), 6);
+        let mut assembler = RevisionAssembler::starting_at(3);
+        assert_eq!(
+            event_counts(&assembler.push_response(watch_response(&[(3, 1), (4, 1)], true)).unwrap()),
+            [(3, 1)]
+        );
+        assert_eq!(event_counts(&assembler.push_response(watch_response(&[(4, 2)], true)).unwrap()), []);
+        assert_eq!(
+            event_counts(&assembler.push_response(watch_response(&[(4, 3), (6, 1)], false)).unwrap()),
+            [(4, 3), (6, 1)]
+        );
+        assert_eq!(assembler.delivered(), 6);
     }
 
     #[test]
-    fn half_a_revision_is_not_delivered_and_comes_again() {
-        let mut joiner = Joiner::from(3);
-        joiner.take(answer(&[(3, 1), (4, 1)], true)).unwrap();
-        assert_eq!(joiner.resume(), 4);
-        assert_eq!(numbers(&joiner.take(answer(&[(3, 1), (4, 1), (4, 2)], false)).unwrap()), [(4, 2)]);
+    fn partial_revision_is_discarded_on_resume() {
+        let mut assembler = RevisionAssembler::starting_at(3);
+        assembler.push_response(watch_response(&[(3, 1), (4, 1)], true)).unwrap();
+        assert_eq!(assembler.resume(), 4);
+        assert_eq!(
+            event_counts(&assembler.push_response(watch_response(&[(3, 1), (4, 1), (4, 2)], false)).unwrap()),
+            [(4, 2)]
+        );
     }
 
     #[test]
-    fn progress_moves_forward_and_never_over_half_a_revision() {
-        let mut joiner = Joiner::from(3);
-        assert_eq!(joiner.progress(2), None);
-        assert_eq!(joiner.progress(7), Some(Revision { revision: 7, events: Vec::new() }));
-        joiner.take(answer(&[(8, 1)], true)).unwrap();
-        assert_eq!(joiner.progress(9), None);
+    fn progress_never_rewinds_or_skips_partial_revision() {
+        let mut assembler = RevisionAssembler::starting_at(3);
+        assert_eq!(assembler.progress(2), None);
+        assert_eq!(assembler.progress(7), Some(Revision { revision: 7, events: Vec::new() }));
+        assembler.push_response(watch_response(&[(8, 1)], true)).unwrap();
+        assert_eq!(assembler.progress(9), None);
     }
 
     #[test]
-    fn events_that_go_back_are_no_watch() {
-        let mut joiner = Joiner::from(1);
-        let refused = joiner.take(answer(&[(5, 1), (4, 1)], false));
-        assert_eq!(refused, Err(Disorder::Backwards { found: 4, after: 5 }));
+    fn out_of_order_events_are_rejected() {
+        let mut assembler = RevisionAssembler::starting_at(1);
+        let result = assembler.push_response(watch_response(&[(5, 1), (4, 1)], false));
+        assert_eq!(result, Err(AssemblyError::OutOfOrder { found: 4, after: 5 }));
     }
 
     proptest! {
-        /// Connections are lost at any place and begin again where the joiner says, or before.
+        /// The connection drops at arbitrary points and resumes at or before the requested revision.
         #[test]
         fn every_revision_is_delivered_whole_once_and_in_order(
             sizes in prop::collection::vec(1..4_u8, 1..12),
-            cuts in prop::collection::vec((0..40_usize, 1..5_usize, 0..3_i64), 0..6),
+            disconnects in prop::collection::vec((0..40_usize, 1..5_usize, 0..3_i64), 0..6),
         ) {
             let all: Vec<(i64, u8)> =
                 (1..).zip(&sizes).flat_map(|(revision, size)| (0..*size).map(move |key| (revision, key))).collect();
-            let (mut joiner, mut delivered) = (Joiner::from(1), Vec::new());
-            for (length, step, before) in cuts.into_iter().chain([(usize::MAX, 3, 0)]) {
-                let start = joiner.resume() - before;
+            let mut assembler = RevisionAssembler::starting_at(1);
+            let mut delivered = Vec::new();
+            for (length, step, overlap) in disconnects.into_iter().chain([(usize::MAX, 3, 0)]) {
+                let start = assembler.resume() - overlap;
                 let sent: Vec<_> = all.iter().copied().filter(|(revision, _)| *revision >= start).collect();
                 let last = sent.len();
-                let mut at = 0;
-                while at < last.min(length) {
-                    let end = (at + step).min(last);
+                let mut offset = 0;
+                while offset < last.min(length) {
+                    let end = (offset + step).min(last);
                     let split = end < last && sent[end].0 == sent[end - 1].0;
-                    delivered.extend(joiner.take(answer(&sent[at..end], split)).unwrap());
-                    at = end;
+                    delivered.extend(assembler.push_response(watch_response(&sent[offset..end], split)).unwrap());
+                    offset = end;
                 }
             }
-            let wanted: Vec<_> = (1..).zip(sizes.iter().map(|size| usize::from(*size))).collect();
-            prop_assert_eq!(numbers(&delivered), wanted);
+            let expected: Vec<_> = (1..).zip(sizes.iter().map(|size| usize::from(*size))).collect();
+            prop_assert_eq!(event_counts(&delivered), expected);
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The token that a user's name and password are exchanged for. Made when it is first needed, and again when the
-//! cluster no longer knows it.
+//! Caches a user's auth token. The token is fetched on first use and again when the cluster rejects it.
 
 use std::fmt;
 
@@ -8,20 +7,18 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::User;
 
-/// Who the caller is.
+/// The client's credentials and cached token.
 pub(crate) struct Session {
     user: Option<User>,
-    /// What the cluster gave.
-    token: Mutex<Known>,
+    token: Mutex<TokenCache>,
 }
 
-/// What is known of the token.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-enum Known {
-    /// It has to be asked for.
+enum TokenCache {
+    /// The client must authenticate first.
     #[default]
-    Nothing,
-    /// This one, or that there is none.
+    Empty,
+    /// The token, or `None` if authentication is disabled.
     Token(Option<MetadataValue<Ascii>>),
 }
 
@@ -36,31 +33,31 @@ impl Session {
         Self { user, token: Mutex::default() }
     }
 
-    /// Whether there is a user, so that another token can be had.
-    pub(crate) fn is_known(&self) -> bool {
+    /// Whether credentials are configured, so that a new token can be fetched.
+    pub(crate) fn has_user(&self) -> bool {
         self.user.is_some()
     }
 
-    /// The token to send. Where there is none yet, `authenticate` makes one, once for all who wait for it.
+    /// Returns the cached token, or fetches one with `authenticate`. Concurrent callers share one fetch.
     pub(crate) async fn token<E>(
         &self,
         authenticate: impl AsyncFnOnce(&User) -> Result<Option<MetadataValue<Ascii>>, E>,
     ) -> Result<Option<MetadataValue<Ascii>>, E> {
         let Some(user) = &self.user else { return Ok(None) };
-        let mut known = self.token.lock().await;
-        if let Known::Token(token) = &*known {
+        let mut cache = self.token.lock().await;
+        if let TokenCache::Token(token) = &*cache {
             return Ok(token.clone());
         }
         let token = authenticate(user).await?;
-        *known = Known::Token(token.clone());
+        *cache = TokenCache::Token(token.clone());
         Ok(token)
     }
 
-    /// Forgets a token that the cluster did not take, unless another call has got a new one since.
-    pub(crate) async fn forget(&self, refused: Option<MetadataValue<Ascii>>) {
-        let mut known = self.token.lock().await;
-        if *known == Known::Token(refused) {
-            *known = Known::Nothing;
+    /// Discards a rejected token, unless another call has already replaced it.
+    pub(crate) async fn invalidate(&self, rejected_token: Option<MetadataValue<Ascii>>) {
+        let mut cache = self.token.lock().await;
+        if *cache == TokenCache::Token(rejected_token) {
+            *cache = TokenCache::Empty;
         }
     }
 }

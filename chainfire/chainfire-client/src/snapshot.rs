@@ -1,45 +1,46 @@
-//! A copy of everything that a cluster holds, in the form of a file that etcd's tools and ChainFire's read.
+//! Downloads a snapshot of the cluster's data, in a file format that both etcd's and ChainFire's tools read.
 
 use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{
     SnapshotRequest, SnapshotResponse, maintenance_client::MaintenanceClient,
 };
-use photon_dial::{NodeError, words_of};
+use photon_dial::{NodeError, describe_error};
 use tonic::Streaming;
 
-use crate::{Client, Error, client::Plan};
+use crate::{Client, Error, client::CallOptions};
 
-/// The file on its way, in pieces. Its last 32 bytes are the SHA-256 of those before them: one whose hash is right is
-/// whole.
+/// A snapshot file, streamed in chunks. The last 32 bytes are the SHA-256 of the preceding ones, so the
+/// caller can verify that the file is complete.
 #[derive(Debug)]
 pub struct Snapshot {
     endpoint: String,
-    pieces: Streaming<SnapshotResponse>,
+    chunks: Streaming<SnapshotResponse>,
 }
 
 impl Client {
-    /// Begins to copy everything, as it is at some node that knows all that was answered before.
+    /// Starts downloading a snapshot that includes all previously acknowledged writes.
     ///
     /// # Errors
-    /// [`Error::Denied`] for who may not administer the cluster, and what any read may meet.
+    /// [`Error::Denied`] if the caller is not an administrator, or any error of a read.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
-        let plan = Plan::READ.streaming();
+        let options = CallOptions::READ.streaming();
         let open = async |channel, request| MaintenanceClient::new(channel).snapshot(request).await;
-        let (node, pieces) = self.call_node(plan, SnapshotRequest {}, open).await?;
-        Ok(Snapshot { endpoint: node.address.clone(), pieces })
+        let (node, chunks) = self.call_node(options, SnapshotRequest {}, open).await?;
+        Ok(Snapshot { endpoint: node.address.clone(), chunks })
     }
 }
 
 impl Snapshot {
-    /// The next piece; `None`: there is none.
+    /// Returns the next chunk, or `None` at the end of the file.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] when the rest does not come; it must be begun anew.
+    /// [`Error::Unavailable`] if the stream fails. The download must then be restarted.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        let piece = self.pieces.message().await.map_err(|status| {
-            let (endpoint, message) = (self.endpoint.clone(), words_of(&status));
+        let chunk = self.chunks.message().await.map_err(|status| {
+            let endpoint = self.endpoint.clone();
+            let message = describe_error(&status);
             Error::Unavailable { source: NodeError { endpoint, message } }
         })?;
-        Ok(piece.map(|piece| piece.blob))
+        Ok(chunk.map(|chunk| chunk.blob))
     }
 }

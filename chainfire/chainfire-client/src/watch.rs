@@ -1,11 +1,11 @@
-//! A watch: every revision of a range, whole, once, in order, over lost connections and new leaders.
+//! Watches that deliver whole revisions exactly once and in order, across reconnects and leader changes.
 //!
-//! The stream remembers the first revision that it has not delivered and asks for it wherever it connects next. It ends
-//! only with an error that another connection does not cure.
+//! The stream tracks the first undelivered revision and resumes from it on any node. It ends only with an
+//! error that reconnecting cannot fix.
 //!
-//! A server says by itself only every ten minutes that it is there, so the watch asks when it has heard nothing for a
-//! while. What etcd answers then proves that the connection lives and nothing else: its versions before 3.4.25 and 3.5.8
-//! send that answer past events that wait, so the revision in it says nothing about what was delivered.
+//! A server sends progress notifications only every ten minutes, so an idle watch sends progress requests.
+//! The response is used only as a liveness check: etcd before 3.4.25 and 3.5.8 may send it ahead of queued
+//! events, so its revision does not show what has been delivered.
 
 use std::{
     collections::VecDeque,
@@ -18,12 +18,12 @@ use std::{
 use chainfire_proto::{
     KeyRange,
     etcdserverpb::{
-        WatchCreateRequest, WatchProgressRequest, WatchRequest as Asked, WatchResponse,
+        WatchCreateRequest, WatchProgressRequest, WatchRequest as StreamRequest, WatchResponse,
         watch_client::WatchClient, watch_request::RequestUnion,
     },
 };
 use futures::{Stream, StreamExt as _, stream};
-use photon_dial::{Node, pause, words};
+use photon_dial::{Node, describe_status, pause};
 use tokio::{
     sync::mpsc,
     time::{sleep, timeout},
@@ -33,37 +33,38 @@ use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use crate::{
     Client, Error, Revision,
-    client::Plan,
+    client::CallOptions,
     kv::revision,
     outcome::{self, Outcome},
-    revisions::Joiner,
+    revisions::RevisionAssembler,
 };
 
-/// Largest answer that is read. Larger ones come in fragments, unless one event alone is larger.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// A connection that has said nothing for so long is asked whether it lives.
-const ASK_AFTER: Duration = Duration::from_millis(2_500);
-/// Questions without an answer after which it is taken for dead.
-const QUESTIONS_MAX: u32 = 4;
-/// Of what is not one watch's: an answer to a question about all.
-const EVERY_WATCH: i64 = -1;
-/// One creation and the questions that were not taken yet.
-const WAITING_MAX: usize = 8;
+/// Maximum response size. The server fragments larger responses, unless a single event exceeds it.
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Idle time after which a progress request is sent.
+const PROGRESS_REQUEST_INTERVAL: Duration = Duration::from_millis(2_500);
+/// Number of unanswered progress requests after which the connection is considered dead.
+const UNANSWERED_REQUESTS_MAX: u32 = 4;
+/// The watch ID in a progress response, which applies to all watches on the stream.
+const BROADCAST_WATCH_ID: i64 = -1;
+/// Capacity of the queue of unsent requests.
+const REQUEST_QUEUE_CAPACITY: usize = 8;
 
-/// What is watched.
+/// The parameters of a watch.
 #[derive(Debug, Clone)]
 pub struct WatchRequest {
-    /// Whose changes are delivered.
+    /// The keys to watch.
     pub range: KeyRange,
-    /// The first revision that is; 0: what is written after the watch was opened.
+    /// The first revision to deliver, or 0 for changes made after the watch is opened.
     pub from: i64,
-    /// Whether events carry the record before.
+    /// Whether events include the previous key-value pair.
     pub prev_kv: bool,
 }
 
-/// Revisions as they happen. A revision without events is progress: everything up to it has been delivered; one comes
-/// every few seconds while nothing happens. An error is the last item; [`Error::TooOld`]: history was forgotten
-/// meanwhile, read anew.
+/// A stream of revisions. While idle, it yields a revision without events every few seconds, meaning that
+/// everything up to it has been delivered.
+///
+/// An error ends the stream. After [`Error::TooOld`], the caller must read the current state again.
 pub struct Watch(Pin<Box<dyn Stream<Item = Result<Revision, Error>> + Send>>);
 
 impl Stream for Watch {
@@ -84,130 +85,129 @@ impl Client {
     /// Opens a watch.
     ///
     /// # Errors
-    /// Any [`Error`] but an unknown outcome; [`Error::TooOld`], here or in the stream, when history does not reach back
-    /// so far.
+    /// [`Error::TooOld`], here or in the stream, if the start revision has been compacted. Otherwise any
+    /// [`Error`] except [`Error::Indeterminate`].
     pub async fn watch(&self, request: WatchRequest) -> Result<Watch, Error> {
-        // "Now" must be one moment, also when the first connection is lost before it has said which.
+        // Fix the start revision now, so that it survives a connection that fails before its first response.
         let from = if request.from > 0 { request.from } else { self.revision_at(&request.range).await? + 1 };
-        let mut watching = Watching {
+        let mut state = WatchState {
             client: self.clone(),
             request,
-            joiner: Joiner::from(from),
+            assembler: RevisionAssembler::starting_at(from),
             ready: VecDeque::new(),
-            open: None,
-            losses: 0,
+            connection: None,
+            failures: 0,
         };
-        watching.open = Some(watching.connect().await?);
-        Ok(Watch(Box::pin(stream::unfold(Some(watching), step))))
+        state.connection = Some(state.connect().await?);
+        Ok(Watch(Box::pin(stream::unfold(Some(state), step))))
     }
 }
 
-/// A connection of a watch.
-struct Open {
+struct WatchConnection {
     node: Arc<Node<()>>,
     id: i64,
-    answers: Streaming<WatchResponse>,
-    questions: mpsc::Sender<Asked>,
+    responses: Streaming<WatchResponse>,
+    requests: mpsc::Sender<StreamRequest>,
     unanswered: u32,
 }
 
-/// A watch that is polled.
-struct Watching {
+struct WatchState {
     client: Client,
     request: WatchRequest,
-    joiner: Joiner,
+    assembler: RevisionAssembler,
     ready: VecDeque<Revision>,
-    open: Option<Open>,
-    /// Connections lost since the last answer.
-    losses: u32,
+    connection: Option<WatchConnection>,
+    /// Number of connection failures since the last response.
+    failures: u32,
 }
 
-/// What came of a connection.
-enum Came {
-    Answer(WatchResponse),
-    Silence,
-    End(Status),
+enum ConnectionEvent {
+    Response(WatchResponse),
+    Idle,
+    Closed(Status),
 }
 
-/// An error is the stream's last item.
-async fn step(watching: Option<Watching>) -> Option<(Result<Revision, Error>, Option<Watching>)> {
-    let mut watching = watching?;
-    match watching.next().await {
-        Ok(revision) => Some((Ok(revision), Some(watching))),
+/// Produces the next stream item. The stream ends after an error.
+async fn step(state: Option<WatchState>) -> Option<(Result<Revision, Error>, Option<WatchState>)> {
+    let mut state = state?;
+    match state.next().await {
+        Ok(revision) => Some((Ok(revision), Some(state))),
         Err(error) => Some((Err(error), None)),
     }
 }
 
-impl Watching {
+impl WatchState {
     async fn next(&mut self) -> Result<Revision, Error> {
         loop {
             if let Some(revision) = self.ready.pop_front() {
                 return Ok(revision);
             }
-            let Some(open) = &mut self.open else {
+            let Some(connection) = &mut self.connection else {
                 self.reconnect().await?;
                 continue;
             };
-            match open.next().await {
-                Came::Answer(answer) => {
-                    self.losses = 0;
-                    open.unanswered = 0;
-                    self.take(answer)?;
+            match connection.next().await {
+                ConnectionEvent::Response(response) => {
+                    self.failures = 0;
+                    connection.unanswered = 0;
+                    self.handle_response(response)?;
                 }
-                Came::Silence => self.ask()?,
-                Came::End(status) => self.lost(&status)?,
+                ConnectionEvent::Idle => self.request_progress()?,
+                ConnectionEvent::Closed(status) => self.handle_disconnect(&status)?,
             }
         }
     }
 
-    fn take(&mut self, answer: WatchResponse) -> Result<(), Error> {
-        let Some(open) = &self.open else { return Ok(()) };
-        if answer.canceled {
-            return self.cancelled(&answer);
+    fn handle_response(&mut self, response: WatchResponse) -> Result<(), Error> {
+        let Some(connection) = &self.connection else { return Ok(()) };
+        if response.canceled {
+            return self.handle_cancel(&response);
         }
-        let at = revision(answer.header.as_ref());
-        if answer.watch_id == EVERY_WATCH {
-            let revision = at.min(self.joiner.delivered());
+        let header_revision = revision(response.header.as_ref());
+        if response.watch_id == BROADCAST_WATCH_ID {
+            let revision = header_revision.min(self.assembler.delivered());
             self.ready.push_back(Revision { revision, events: Vec::new() });
-        } else if answer.events.is_empty() && !answer.created && !answer.fragment {
-            self.ready.extend(self.joiner.progress(at));
+        } else if response.events.is_empty() && !response.created && !response.fragment {
+            self.ready.extend(self.assembler.progress(header_revision));
         } else {
-            let endpoint = &open.node.address;
-            let whole = self.joiner.take(answer);
-            self.ready.extend(whole.map_err(|error| Error::protocol(endpoint, error.to_string()))?);
+            let endpoint = &connection.node.address;
+            let revisions = self.assembler.push_response(response);
+            self.ready.extend(revisions.map_err(|error| Error::protocol(endpoint, error.to_string()))?);
         }
         Ok(())
     }
 
-    fn cancelled(&mut self, answer: &WatchResponse) -> Result<(), Error> {
-        let (requested, reason) = (self.joiner.delivered() + 1, answer.cancel_reason.clone());
-        if answer.compact_revision > 0 {
-            return Err(Error::TooOld { requested, oldest: answer.compact_revision });
+    fn handle_cancel(&mut self, response: &WatchResponse) -> Result<(), Error> {
+        let requested = self.assembler.delivered() + 1;
+        let reason = response.cancel_reason.clone();
+        if response.compact_revision > 0 {
+            return Err(Error::TooOld { requested, oldest: response.compact_revision });
         }
         if reason.contains("permission denied") {
             return Err(Error::Denied { message: reason });
         }
-        self.lost(&Status::unavailable(format!("the watch was cancelled: {reason}")))
+        self.handle_disconnect(&Status::unavailable(format!("the watch was cancelled: {reason}")))
     }
 
-    fn ask(&mut self) -> Result<(), Error> {
-        let Some(open) = &mut self.open else { return Ok(()) };
-        if open.unanswered >= QUESTIONS_MAX {
-            return self.lost(&Status::unavailable("the stream timed out"));
+    fn request_progress(&mut self) -> Result<(), Error> {
+        let Some(connection) = &mut self.connection else { return Ok(()) };
+        if connection.unanswered >= UNANSWERED_REQUESTS_MAX {
+            return self.handle_disconnect(&Status::unavailable("the stream timed out"));
         }
-        open.unanswered += 1;
-        let question = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        // One that finds no room is one of several that nobody has taken; their time runs out as well.
-        if let Err(full) = open.questions.try_send(Asked { request_union: Some(question) }) {
-            tracing::debug!(error = %full, "a watch cannot ask");
+        connection.unanswered += 1;
+        let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
+        // If the queue is full, earlier requests are still unsent. This one counts towards the timeout
+        // anyway.
+        if let Err(error) = connection.requests.try_send(StreamRequest { request_union: Some(request) }) {
+            tracing::debug!(error = %error, "a watch cannot ask");
         }
         Ok(())
     }
 
     /// Connects at the first revision that was not delivered.
-    async fn connect(&mut self) -> Result<Open, Error> {
+    async fn connect(&mut self) -> Result<WatchConnection, Error> {
         let (key, range_end) = self.request.range.clone().into_request();
-        let from = self.joiner.resume();
+        let from = self.assembler.resume();
         let create = WatchCreateRequest {
             key,
             range_end,
@@ -217,89 +217,95 @@ impl Watching {
             fragment: true,
             ..WatchCreateRequest::default()
         };
-        let plan = Plan::READ.at(from).streaming();
-        let (node, created) = self.client.call_node(plan, create, open).await?;
-        let Created { first, answers, questions } = created;
-        let open = Open { node, id: first.watch_id, answers, questions, unanswered: 0 };
+        let options = CallOptions::READ.at_revision(from).streaming();
+        let (node, opened_stream) = self.client.call_node(options, create, open_stream).await?;
+        let OpenedStream { first, responses, requests } = opened_stream;
+        let connection = WatchConnection { node, id: first.watch_id, responses, requests, unanswered: 0 };
         if first.canceled {
-            self.open = Some(open);
-            self.cancelled(&first)?;
+            self.connection = Some(connection);
+            self.handle_cancel(&first)?;
             return Err(Error::NotNow { message: first.cancel_reason });
         }
-        Ok(open)
+        Ok(connection)
     }
 
     async fn reconnect(&mut self) -> Result<(), Error> {
-        if let Some(round) = self.losses.checked_sub(2) {
-            // The first reconnection is at once: most often another node is there.
+        if let Some(round) = self.failures.checked_sub(2) {
+            // The first reconnect has no backoff, because another node is usually available.
             sleep(pause(round, rand::random())).await;
         }
         match self.connect().await {
-            Ok(open) => self.open = Some(open),
+            Ok(connection) => self.connection = Some(connection),
             Err(error) if error.is_definite() => return Err(error),
             Err(error) => {
                 tracing::warn!(%error, "a watch cannot reconnect yet");
-                self.losses = self.losses.saturating_add(1);
+                self.failures = self.failures.saturating_add(1);
             }
         }
         Ok(())
     }
 
-    fn lost(&mut self, status: &Status) -> Result<(), Error> {
-        let Some(Open { node, .. }) = self.open.take() else { return Ok(()) };
-        let asked = outcome::Asked { revision: self.joiner.delivered() + 1, read: true };
-        match outcome::of(status, &node.address, asked) {
-            // The next connection gets another token.
+    fn handle_disconnect(&mut self, status: &Status) -> Result<(), Error> {
+        let Some(WatchConnection { node, .. }) = self.connection.take() else { return Ok(()) };
+        let request_info = outcome::RequestInfo { revision: self.assembler.delivered() + 1, read_only: true };
+        match outcome::classify_status(status, &node.address, request_info) {
+            // A token error is not fatal: the next connection fetches a new token.
             Outcome::Refused(error) if !outcome::needs_token(status) => return Err(error),
             _ => {}
         }
-        tracing::debug!(node = node.address, words = words(status), "a watch lost its connection");
-        self.client.leave(&node);
-        self.losses = self.losses.saturating_add(1);
+        tracing::debug!(node = node.address, words = describe_status(status), "a watch lost its connection");
+        self.client.fail_over_from(&node);
+        self.failures = self.failures.saturating_add(1);
         Ok(())
     }
 }
 
-impl Open {
-    async fn next(&mut self) -> Came {
+impl WatchConnection {
+    async fn next(&mut self) -> ConnectionEvent {
         loop {
-            match timeout(ASK_AFTER, self.answers.message()).await {
-                Ok(Ok(Some(answer))) if self.is_mine(&answer) => return Came::Answer(answer),
+            match timeout(PROGRESS_REQUEST_INTERVAL, self.responses.message()).await {
+                Ok(Ok(Some(response))) if self.is_for_this_watch(&response) => {
+                    return ConnectionEvent::Response(response);
+                }
                 Ok(Ok(Some(_))) => {}
-                Ok(Ok(None)) => return Came::End(Status::unavailable("the stream ended")),
-                Ok(Err(status)) => return Came::End(status),
-                Err(_elapsed) => return Came::Silence,
+                Ok(Ok(None)) => return ConnectionEvent::Closed(Status::unavailable("the stream ended")),
+                Ok(Err(status)) => return ConnectionEvent::Closed(status),
+                Err(_elapsed) => return ConnectionEvent::Idle,
             }
         }
     }
 
-    fn is_mine(&self, answer: &WatchResponse) -> bool {
-        answer.watch_id == self.id || answer.watch_id == EVERY_WATCH
+    fn is_for_this_watch(&self, response: &WatchResponse) -> bool {
+        response.watch_id == self.id || response.watch_id == BROADCAST_WATCH_ID
     }
 }
 
-/// A watch that a node has created.
-struct Created {
+/// A newly opened watch stream and its first response.
+struct OpenedStream {
     first: WatchResponse,
-    answers: Streaming<WatchResponse>,
-    questions: mpsc::Sender<Asked>,
+    responses: Streaming<WatchResponse>,
+    requests: mpsc::Sender<StreamRequest>,
 }
 
-/// Opens a stream for one watch, and reads what the node says to that.
-async fn open(channel: Channel, request: Request<WatchCreateRequest>) -> Result<Response<Created>, Status> {
-    let (questions, waiting) = mpsc::channel(WAITING_MAX);
+/// Opens a stream, sends the create request and reads the first response.
+async fn open_stream(
+    channel: Channel,
+    request: Request<WatchCreateRequest>,
+) -> Result<Response<OpenedStream>, Status> {
+    let (requests, receiver) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     let request = request.map(|create| {
-        let create = Asked { request_union: Some(RequestUnion::CreateRequest(create)) };
-        stream::iter([create]).chain(ReceiverStream::new(waiting))
+        let create = StreamRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        stream::iter([create]).chain(ReceiverStream::new(receiver))
     });
-    let mut client = WatchClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-    let mut answers = client.watch(request).await?.into_inner();
-    match answers.message().await? {
+    let mut client = WatchClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+    let mut responses = client.watch(request).await?.into_inner();
+    match responses.message().await? {
         Some(first) if first.canceled && first.compact_revision == 0 => {
-            let refused = outcome::refused_watch(&first.cancel_reason);
-            refused.map_or_else(|| Ok(Response::new(Created { first, answers, questions })), Err)
+            let retryable_status = outcome::retryable_watch_status(&first.cancel_reason);
+            retryable_status
+                .map_or_else(|| Ok(Response::new(OpenedStream { first, responses, requests })), Err)
         }
-        Some(first) if first.created => Ok(Response::new(Created { first, answers, questions })),
+        Some(first) if first.created => Ok(Response::new(OpenedStream { first, responses, requests })),
         _ => Err(Status::unavailable("the stream did not begin with the watch's creation")),
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps a client in touch with a cluster whose members change: one that began with a single node must outlive that node.
+//! Member discovery, so that a client configured with a single node keeps working after that node is removed.
 
 use std::{
     sync::{Arc, Weak},
@@ -8,40 +8,39 @@ use std::{
 use chainfire_proto::etcdserverpb::{MemberListRequest, cluster_client::ClusterClient};
 use tokio::{runtime::Handle, task::JoinSet, time::sleep};
 
-use super::{Client, Plan, Shared};
+use super::{CallOptions, Client, Shared};
 
-/// How often the cluster is asked for its members.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+const MEMBER_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Client {
-    /// The same client, which also calls members that join later, at the URLs that they advertise. Outside a tokio runtime it
-    /// keeps to those that it was given.
+    /// Enables member discovery: the client also uses members that join later, at their advertised URLs. Has
+    /// no effect outside a tokio runtime.
     #[must_use]
     pub fn following_members(self) -> Self {
         if let Ok(runtime) = Handle::try_current() {
-            self.shared.following.get_or_init(|| {
+            self.shared.member_discovery.get_or_init(|| {
                 let mut task = JoinSet::new();
-                task.spawn_on(follow(Arc::downgrade(&self.shared)), &runtime);
+                task.spawn_on(run_member_discovery(Arc::downgrade(&self.shared)), &runtime);
                 task
             });
         }
         self
     }
 
-    async fn learn_members(&self) {
+    async fn refresh_members(&self) {
         let request = MemberListRequest { linearizable: false };
         let send = |channel, request| async move { ClusterClient::new(channel).member_list(request).await };
-        // Whoever makes a call of their own is told why the cluster does not answer.
-        let Ok(listed) = self.call(Plan::READ, request, send).await else { return };
-        let voters = listed.members.iter().filter(|member| !member.is_learner);
+        // Ignore errors: the application's own calls report why the cluster is unavailable.
+        let Ok(response) = self.call(CallOptions::READ, request, send).await else { return };
+        let voters = response.members.iter().filter(|member| !member.is_learner);
         voters.flat_map(|member| &member.client_ur_ls).for_each(|url| self.shared.pool.learn(url));
     }
 }
 
-async fn follow(shared: Weak<Shared>) {
+async fn run_member_discovery(shared: Weak<Shared>) {
     loop {
-        sleep(ASK_EVERY).await;
+        sleep(MEMBER_REFRESH_INTERVAL).await;
         let Some(shared) = shared.upgrade() else { return };
-        Client { shared }.learn_members().await;
+        Client { shared }.refresh_members().await;
     }
 }

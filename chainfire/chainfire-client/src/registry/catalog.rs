@@ -6,40 +6,40 @@ use chainfire_proto::mvccpb::{Event, KeyValue, event::EventType};
 
 use super::{
     instance::{Health, Instance},
-    keys::{self, Place},
+    keys::{self, RegistryKey},
     verdict::Verdict,
 };
 use crate::Error;
 
-/// Records that a reader holds, at most.
+/// Maximum number of records in a catalog.
 const RECORDS_MAX: usize = 100_000;
 
-/// Instances, and the nodes that are down.
+/// The registered instances and the nodes that are marked down.
 #[derive(Debug, Clone, Default)]
 pub struct Catalog {
-    /// By service and id.
+    /// Keyed by service name and instance ID.
     instances: BTreeMap<(String, String), Instance>,
-    /// By node.
+    /// Keyed by node name.
     verdicts: BTreeMap<String, Verdict>,
 }
 
 impl Catalog {
-    /// The instances that are registered, whatever is thought of them.
+    /// All registered instances, including unavailable ones.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
         self.instances.values()
     }
 
-    /// The instances that may be called: those that are well by their own word, on nodes that no verdict is on.
+    /// The instances that report themselves healthy and whose node is not marked down.
     pub fn available(&self) -> impl Iterator<Item = &Instance> {
         self.instances().filter(|instance| self.is_available(instance))
     }
 
-    /// Whether an instance may be called.
+    /// Whether the instance is healthy and its node is not marked down.
     pub fn is_available(&self, instance: &Instance) -> bool {
         instance.health == Health::Passing && !self.verdicts.contains_key(&instance.node)
     }
 
-    /// The verdict on a node.
+    /// The verdict that marks `node` as down, if any.
     pub fn verdict(&self, node: &str) -> Option<&Verdict> {
         self.verdicts.get(node)
     }
@@ -54,14 +54,14 @@ impl Catalog {
         self.instances.keys().map(|(service, _)| service.as_str()).collect()
     }
 
-    /// Takes over a record. One that nobody can read counts as absent: it is not this reader's to repair, and the others
-    /// are as good as before.
+    /// Inserts or replaces a record. A malformed record is treated as absent: readers do not repair it, and
+    /// the other records remain valid.
     ///
     /// # Errors
-    /// [`Error::TooLarge`] when there are more records than a reader holds.
+    /// [`Error::TooLarge`] if the catalog exceeds its record limit.
     pub fn put(&mut self, record: &KeyValue) -> Result<(), Error> {
-        match keys::place(&record.key) {
-            Some(Place::Instance { service, id }) => {
+        match keys::parse_key(&record.key) {
+            Some(RegistryKey::Instance { service, id }) => {
                 let key = (service.to_owned(), id.to_owned());
                 match Instance::decode(service, id, &record.value) {
                     Ok(instance) => drop(self.instances.insert(key, instance)),
@@ -71,7 +71,7 @@ impl Catalog {
                     }
                 }
             }
-            Some(Place::Verdict { node }) => match serde_json::from_slice::<Verdict>(&record.value) {
+            Some(RegistryKey::Verdict { node }) => match serde_json::from_slice::<Verdict>(&record.value) {
                 Ok(verdict) if verdict.node == node => drop(self.verdicts.insert(node.to_owned(), verdict)),
                 Ok(_) => tracing::warn!(node, "a verdict names another node than its key"),
                 Err(error) => tracing::warn!(node, %error, "a verdict cannot be read"),
@@ -85,20 +85,20 @@ impl Catalog {
         Ok(())
     }
 
-    /// Takes over a change.
+    /// Applies a watch event.
     ///
     /// # Errors
-    /// As [`Catalog::put`].
+    /// Same as [`Catalog::put`].
     pub fn apply(&mut self, event: &Event) -> Result<(), Error> {
         let Some(record) = &event.kv else { return Ok(()) };
         if event.r#type() == EventType::Put {
             return self.put(record);
         }
-        match keys::place(&record.key) {
-            Some(Place::Instance { service, id }) => {
+        match keys::parse_key(&record.key) {
+            Some(RegistryKey::Instance { service, id }) => {
                 self.instances.remove(&(service.to_owned(), id.to_owned()));
             }
-            Some(Place::Verdict { node }) => drop(self.verdicts.remove(node)),
+            Some(RegistryKey::Verdict { node }) => drop(self.verdicts.remove(node)),
             None => {}
         }
         Ok(())
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_of_a_node_are_gone_while_a_verdict_is_on_it_whichever_came_first() {
+    fn verdict_hides_existing_and_new_instances_on_node() {
         let mut catalog = Catalog::default();
         put(&mut catalog, &instance("a", "host-1"));
         put(&mut catalog, &instance("b", "host-2"));
@@ -150,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn instance_that_wants_no_calls_gets_none() {
+    fn failing_instance_is_unavailable() {
         let mut catalog = Catalog::default();
         put(&mut catalog, &Instance { health: Health::Failing, ..instance("a", "host-1") });
         assert_eq!((available(&catalog).len(), catalog.instances().count()), (0, 1));
     }
 
     #[test]
-    fn record_that_became_unreadable_is_absent_and_the_others_stay() {
+    fn malformed_record_removes_only_its_instance() {
         let mut catalog = Catalog::default();
         put(&mut catalog, &instance("a", "host-1"));
         put(&mut catalog, &instance("b", "host-1"));

@@ -5,62 +5,61 @@ use serde::{Deserialize, Serialize};
 use super::keys::{self, TEXT_BYTES_MAX};
 use crate::Error;
 
-/// Tags of an instance, at most.
+/// Maximum number of tags per instance.
 const TAGS_MAX: usize = 32;
-/// What an instance weighs that says nothing about it.
-const WEIGHT: u32 = 100;
+const DEFAULT_WEIGHT: u32 = 100;
 
-/// One instance of a service. Its record is this as JSON; fields that a reader does not know are passed over.
+/// One instance of a service, stored as JSON. Readers ignore unknown fields.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// The service's name, such as `flaredb`.
     pub service: String,
-    /// Tells the instances of a service apart. An instance that starts again under its id takes its record over.
+    /// Unique within the service. An instance that restarts with the same ID takes over its record.
     pub id: String,
-    /// The machine it runs on, by the name that the machine has in gossip.
+    /// The gossip name of the node that the instance runs on.
     pub node: String,
-    /// Where it is reached, as its clients write it: a URL, or host and port.
+    /// The address that clients connect to: a URL, or host and port.
     pub address: String,
-    /// Where the machine stands; empty when nobody said.
+    /// The node's zone, or empty if unspecified.
     #[serde(default)]
     pub zone: String,
-    /// Words that its clients may choose by.
+    /// Tags that clients can filter by.
     #[serde(default)]
     pub tags: Vec<String>,
-    /// Its share of the load, beside the others' weights.
+    /// The relative load-balancing weight.
     #[serde(default = "weight")]
     pub weight: u32,
-    /// What it says about itself.
+    /// The self-reported health.
     #[serde(default)]
     pub health: Health,
 }
 
-/// What an instance says about itself.
+/// An instance's self-reported health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// It takes calls.
+    /// The instance accepts requests.
     #[default]
     Passing,
-    /// It is there, and wants none.
+    /// The instance is running but should not receive requests.
     Failing,
 }
 
-/// A record that is no instance's.
+/// An error from decoding an instance record.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unreadable {
+pub(crate) enum InstanceDecodeError {
     #[error("it is not a valid instance record")]
     Json(#[from] serde_json::Error),
     #[error("it names another instance than its key")]
-    Misplaced,
+    KeyMismatch,
 }
 
 fn weight() -> u32 {
-    WEIGHT
+    DEFAULT_WEIGHT
 }
 
 impl Instance {
-    /// A healthy instance of ordinary weight, without zone and tags.
+    /// Creates a healthy instance with the default weight and no zone or tags.
     pub fn new(
         service: impl Into<String>,
         id: impl Into<String>,
@@ -74,7 +73,7 @@ impl Instance {
             address: address.into(),
             zone: String::new(),
             tags: Vec::new(),
-            weight: WEIGHT,
+            weight: DEFAULT_WEIGHT,
             health: Health::Passing,
         }
     }
@@ -96,7 +95,8 @@ impl Instance {
             }
         }
         if self.tags.len() > TAGS_MAX {
-            let (found, accepted) = (self.tags.len().to_string(), format!("at most {TAGS_MAX} tags"));
+            let found = self.tags.len().to_string();
+            let accepted = format!("at most {TAGS_MAX} tags");
             return Err(Error::Invalid { field: "instance.tags", found, accepted });
         }
         Ok(())
@@ -110,12 +110,12 @@ impl Instance {
         })
     }
 
-    /// Reads the record of the instance `id` of a service.
-    pub(crate) fn decode(service: &str, id: &str, record: &[u8]) -> Result<Self, Unreadable> {
+    /// Decodes a record and checks that it belongs to `service` and `id`.
+    pub(crate) fn decode(service: &str, id: &str, record: &[u8]) -> Result<Self, InstanceDecodeError> {
         let instance: Self = serde_json::from_slice(record)?;
         match instance.service == service && instance.id == id {
             true => Ok(instance),
-            false => Err(Unreadable::Misplaced),
+            false => Err(InstanceDecodeError::KeyMismatch),
         }
     }
 }
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn record_is_read_as_it_was_written_and_what_it_leaves_out_has_defaults() {
+    fn record_round_trips_and_missing_fields_use_defaults() {
         let tagged = Instance { tags: vec!["ssd".to_owned()], weight: 7, ..instance() };
         assert_eq!(Instance::decode("flaredb", "db1", &tagged.encode().unwrap()).unwrap(), tagged);
         let short =
@@ -138,18 +138,18 @@ mod tests {
     }
 
     #[test]
-    fn record_under_another_key_counts_for_nothing() {
+    fn decode_rejects_mismatched_key_and_invalid_json() {
         let record = instance().encode().unwrap();
-        assert!(matches!(Instance::decode("flaredb", "db2", &record), Err(Unreadable::Misplaced)));
-        assert!(matches!(Instance::decode("flaredb", "db1", b"{}"), Err(Unreadable::Json(_))));
+        assert!(matches!(Instance::decode("flaredb", "db2", &record), Err(InstanceDecodeError::KeyMismatch)));
+        assert!(matches!(Instance::decode("flaredb", "db1", b"{}"), Err(InstanceDecodeError::Json(_))));
     }
 
     #[test]
-    fn names_that_would_be_another_key_are_refused() {
+    fn names_that_break_key_layout_are_rejected() {
         assert!(instance().check().is_ok());
         for (service, id) in [("", "a"), ("a/b", "a"), (".verdicts", "a"), ("a", "b/c"), ("a", "")] {
-            let refused = Instance { service: service.to_owned(), id: id.to_owned(), ..instance() }.check();
-            assert!(matches!(refused, Err(Error::Invalid { .. })), "{service:?} {id:?}");
+            let result = Instance { service: service.to_owned(), id: id.to_owned(), ..instance() }.check();
+            assert!(matches!(result, Err(Error::Invalid { .. })), "{service:?} {id:?}");
         }
     }
 }

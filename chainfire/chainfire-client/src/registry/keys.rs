@@ -4,18 +4,17 @@ use chainfire_proto::KeyRange;
 
 use crate::Error;
 
-/// Before every key of the registry.
+/// Prefix of all registry keys.
 const PREFIX: &str = "/registry/";
-/// Before every verdict. No service's name begins with a dot.
-const VERDICTS: &str = "/registry/.verdicts/";
-/// Bytes of a name, at most.
+/// Cannot collide with a service, because service names never start with a dot.
+const VERDICT_PREFIX: &str = "/registry/.verdicts/";
 const NAME_BYTES_MAX: usize = 63;
-/// Bytes of every other text, at most.
+/// Maximum length of an address, zone or tag.
 pub(super) const TEXT_BYTES_MAX: usize = 255;
 
-/// What a key of the registry is the key of.
+/// A parsed registry key.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Place<'a> {
+pub(super) enum RegistryKey<'a> {
     Instance { service: &'a str, id: &'a str },
     Verdict { node: &'a str },
 }
@@ -24,44 +23,44 @@ pub(super) fn instance(service: &str, id: &str) -> String {
     format!("{PREFIX}{service}/{id}")
 }
 
-/// The key of the verdict on a node.
+/// The key of a node's verdict.
 pub(super) fn verdict(node: &str) -> String {
-    format!("{VERDICTS}{node}")
+    format!("{VERDICT_PREFIX}{node}")
 }
 
-/// The keys of all records.
+/// The key range that covers the whole registry.
 pub fn everything() -> KeyRange {
     KeyRange::prefix(PREFIX)
 }
 
-/// The instances of one service.
-pub(super) fn of_service(service: &str) -> KeyRange {
+/// The key range of one service's instances.
+pub(super) fn service_range(service: &str) -> KeyRange {
     KeyRange::prefix(format!("{PREFIX}{service}/"))
 }
 
-/// All verdicts.
+/// The key range of all verdicts.
 pub(super) fn verdicts() -> KeyRange {
-    KeyRange::prefix(VERDICTS)
+    KeyRange::prefix(VERDICT_PREFIX)
 }
 
-/// What stands under a key; `None`: nothing of the registry's.
-pub(super) fn place(key: &[u8]) -> Option<Place<'_>> {
+/// Returns `None` if `key` is not a valid registry key.
+pub(super) fn parse_key(key: &[u8]) -> Option<RegistryKey<'_>> {
     let key = std::str::from_utf8(key).ok()?;
-    if let Some(node) = key.strip_prefix(VERDICTS) {
-        return Some(Place::Verdict { node });
+    if let Some(node) = key.strip_prefix(VERDICT_PREFIX) {
+        return Some(RegistryKey::Verdict { node });
     }
     let (service, id) = key.strip_prefix(PREFIX)?.split_once('/')?;
-    (is_name(service) && is_name(id)).then_some(Place::Instance { service, id })
+    (is_valid_name(service) && is_valid_name(id)).then_some(RegistryKey::Instance { service, id })
 }
 
-fn is_name(name: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('.') && name.bytes().all(plain)
+fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('.') && name.bytes().all(is_allowed)
 }
 
-/// Refuses a name that no key can hold.
+/// Rejects a name that cannot be used in a key.
 pub(super) fn check_name(field: &'static str, name: &str) -> Result<(), Error> {
-    if is_name(name) {
+    if is_valid_name(name) {
         return Ok(());
     }
     let accepted =
@@ -74,20 +73,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_is_found_again_and_in_the_range_that_is_watched_for_it() {
-        let (own, verdict) = (instance("flaredb", "db1"), verdict("host-1"));
-        assert_eq!(place(own.as_bytes()), Some(Place::Instance { service: "flaredb", id: "db1" }));
-        assert_eq!(place(verdict.as_bytes()), Some(Place::Verdict { node: "host-1" }));
-        assert!(of_service("flaredb").contains(own.as_bytes()) && verdicts().contains(verdict.as_bytes()));
-        assert!(everything().contains(own.as_bytes()) && everything().contains(verdict.as_bytes()));
-        assert!(!of_service("flaredb").contains(instance("flaredb2", "db1").as_bytes()));
+    fn keys_round_trip_and_fall_in_watched_ranges() {
+        let instance_key = instance("flaredb", "db1");
+        let verdict = verdict("host-1");
+        assert_eq!(
+            parse_key(instance_key.as_bytes()),
+            Some(RegistryKey::Instance { service: "flaredb", id: "db1" })
+        );
+        assert_eq!(parse_key(verdict.as_bytes()), Some(RegistryKey::Verdict { node: "host-1" }));
+        assert!(
+            service_range("flaredb").contains(instance_key.as_bytes())
+                && verdicts().contains(verdict.as_bytes())
+        );
+        assert!(everything().contains(instance_key.as_bytes()) && everything().contains(verdict.as_bytes()));
+        assert!(!service_range("flaredb").contains(instance("flaredb2", "db1").as_bytes()));
     }
 
     #[test]
-    fn what_is_no_record_has_no_place() {
+    fn malformed_keys_do_not_parse() {
         for key in ["/registry/", "/registry/flaredb", "/registry/flaredb/a/b", "/other/a/b", "/registry//x"]
         {
-            assert_eq!(place(key.as_bytes()), None, "{key}");
+            assert_eq!(parse_key(key.as_bytes()), None, "{key}");
         }
     }
 }

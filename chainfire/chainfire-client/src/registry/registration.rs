@@ -1,4 +1,4 @@
-//! An instance that is registered: its record under a lease, which is kept alive and made anew when it is lost.
+//! Keeps an instance registered by renewing its lease, and registers it again if the lease is lost.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use tokio::time::sleep;
 use super::instance::Instance;
 use crate::{Client, Error};
 
-/// Seconds that a lease lasts, at least and at most: below, one lost packet ends it; above, a machine that died is shown
-/// for longer than anybody wants to wait.
+/// Accepted lease TTLs in seconds. With a shorter TTL one lost packet expires the lease; with a longer one a
+/// dead node stays listed too long.
 const TTL_S: std::ops::RangeInclusive<u64> = 2..=3_600;
 
-/// A registered instance. Its record lives for as long as somebody awaits [`Registration::keep`], and its time to live
-/// after that.
+/// A registered instance. Its record exists while [`Registration::keep`] is awaited, and for the TTL
+/// afterwards.
 #[derive(Debug)]
 pub struct Registration {
     client: Client,
@@ -24,7 +24,7 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub(super) async fn begin(client: Client, instance: Instance, ttl: Duration) -> Result<Self, Error> {
+    pub(super) async fn register(client: Client, instance: Instance, ttl: Duration) -> Result<Self, Error> {
         instance.check()?;
         let ttl_s = ttl_s(ttl)?;
         let mut registration = Self { client, instance, ttl_s, lease: 0 };
@@ -32,23 +32,23 @@ impl Registration {
         Ok(registration)
     }
 
-    /// What is registered.
+    /// The registered instance.
     pub fn instance(&self) -> &Instance {
         &self.instance
     }
 
-    /// Keeps the instance registered while it is awaited, through every failure that time can cure. It may be dropped at
-    /// any time and awaited again. Returns why it cannot go on.
+    /// Keeps the instance registered, retrying transient failures. Returns only on a permanent error. The
+    /// future is cancel-safe.
     pub async fn keep(&mut self) -> Error {
         let mut failures = 0;
         loop {
-            let lost = self.client.keep_alive(self.lease).until_lost().await;
-            if is_final(&lost) {
-                return lost;
+            let lease_error = self.client.keep_alive(self.lease).until_lost().await;
+            if is_permanent(&lease_error) {
+                return lease_error;
             }
-            tracing::warn!(error = %lost, instance = self.instance.key(), "a registration's lease was lost");
+            tracing::warn!(error = %lease_error, instance = self.instance.key(), "a registration's lease was lost");
             while let Err(error) = self.announce().await {
-                if is_final(&error) {
+                if is_permanent(&error) {
                     return error;
                 }
                 tracing::warn!(%error, instance = self.instance.key(), "an instance cannot be registered yet");
@@ -59,30 +59,30 @@ impl Registration {
         }
     }
 
-    /// Says something else about the same instance, such as that it is not well.
+    /// Updates the instance's record, for example to change its health.
     ///
     /// # Errors
-    /// [`Error::Invalid`] when it is another instance; [`Error::NotFound`] when the lease was lost, which
-    /// [`Registration::keep`] makes good, with what is said here; and any other.
+    /// - [`Error::Invalid`] if the service name or instance ID differs.
+    /// - [`Error::NotFound`] if the lease was lost. [`Registration::keep`] then registers the updated
+    ///   instance.
+    /// - Any other [`Error`] from the write.
     pub async fn update(&mut self, instance: Instance) -> Result<(), Error> {
         instance.check()?;
         if instance.key() != self.instance.key() {
-            let (found, accepted) = (instance.key(), self.instance.key());
+            let found = instance.key();
+            let accepted = self.instance.key();
             return Err(Error::Invalid { field: "instance", found, accepted });
         }
         self.instance = instance;
         self.put(self.lease).await
     }
 
-    /// Takes the instance out at once.
-    ///
-    /// # Errors
-    /// Any [`Error`]; the record then ends with its lease.
+    /// Removes the registration immediately. If this fails, the record expires with its lease.
     pub async fn deregister(self) -> Result<(), Error> {
         self.client.revoke(self.lease).await
     }
 
-    /// Makes a lease, and the record under it.
+    /// Grants a new lease and writes the record under it.
     async fn announce(&mut self) -> Result<(), Error> {
         let (lease, _) = self.client.grant(self.ttl_s).await?;
         self.put(lease).await?;
@@ -90,9 +90,10 @@ impl Registration {
         Ok(())
     }
 
-    /// Nobody else writes this record, so to write it twice is as good as once.
+    /// Writes the record. It has no other writer, so retrying is safe.
     async fn put(&self, lease: i64) -> Result<(), Error> {
-        let (key, value) = (self.instance.key().into(), self.instance.encode()?.into());
+        let key = self.instance.key().into();
+        let value = self.instance.encode()?.into();
         let put = PutRequest { key, value, lease, ..PutRequest::default() };
         let success = vec![RequestOp { request: Some(Op::RequestPut(put)) }];
         self.client.txn_repeatable(TxnRequest { success, ..TxnRequest::default() }).await.map(drop)
@@ -108,8 +109,8 @@ fn ttl_s(ttl: Duration) -> Result<i64, Error> {
     }
 }
 
-/// Whether trying again cannot help.
-pub(super) fn is_final(error: &Error) -> bool {
+/// Whether retrying is pointless.
+pub(super) fn is_permanent(error: &Error) -> bool {
     matches!(
         error,
         Error::Invalid { .. } | Error::TooLarge { .. } | Error::Denied { .. } | Error::Protocol { .. }
@@ -121,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_to_live_that_cannot_work_is_refused() {
+    fn out_of_range_ttl_is_rejected() {
         assert_eq!(ttl_s(Duration::from_secs(10)).unwrap(), 10);
         assert!(ttl_s(Duration::from_millis(900)).is_err() && ttl_s(Duration::MAX).is_err());
     }

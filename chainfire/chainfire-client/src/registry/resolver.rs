@@ -1,4 +1,4 @@
-//! A service's instances in the memory of whoever calls them: read once, kept current by watches, with their age.
+//! A client-side cache of a service's instances, loaded once and then updated by watches.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,63 +9,63 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{Catalog, Registry, instance::Instance, keys, registration::is_final};
+use super::{Catalog, Registry, instance::Instance, keys, registration::is_permanent};
 use crate::{Error, Revision, Watch, WatchRequest};
 
-/// The instances of a service that may be called, as they were known at a moment.
+/// A snapshot of a service's available instances.
 #[derive(Debug, Clone)]
 pub struct Resolved {
-    /// In the order of their ids.
+    /// The instances, sorted by ID.
     pub instances: Arc<[Instance]>,
-    /// The revision of the store that they are of.
+    /// The store revision of the snapshot.
     pub revision: i64,
-    heard_at: Instant,
+    synced_at: Instant,
 }
 
 impl Resolved {
-    /// How long nothing has been heard of the store. While [`Resolver::keep`] is awaited and the store is there, it is
-    /// below three seconds; the instances may be out of date by that and no more.
+    /// Time since the last response from the store, which bounds how outdated the instances are. Below three
+    /// seconds while [`Resolver::keep`] is awaited and the store is reachable.
     pub fn staleness(&self) -> Duration {
-        self.heard_at.elapsed()
+        self.synced_at.elapsed()
     }
 }
 
-/// Knows the instances of one service. Clones know them together.
+/// Tracks the instances of one service. Clones share the same cache.
 #[derive(Debug, Clone)]
 pub struct Resolver {
     registry: Registry,
     service: String,
-    known: watch::Sender<Option<Resolved>>,
+    snapshot: watch::Sender<Option<Resolved>>,
 }
 
 impl Resolver {
     pub(super) fn new(registry: Registry, service: String) -> Result<Self, Error> {
         keys::check_name("service", &service)?;
-        Ok(Self { registry, service, known: watch::Sender::new(None) })
+        Ok(Self { registry, service, snapshot: watch::Sender::new(None) })
     }
 
-    /// What is known, also when nothing was heard for long; `None` until [`Resolver::keep`] has read it.
+    /// The latest snapshot, however stale. `None` until [`Resolver::keep`] has loaded the first one.
     pub fn latest(&self) -> Option<Resolved> {
-        self.known.borrow().clone()
+        self.snapshot.borrow().clone()
     }
 
-    /// The same, and whenever anything was heard.
+    /// Subscribes to snapshots. A new one is published on every change or progress notification.
     pub fn subscribe(&self) -> watch::Receiver<Option<Resolved>> {
-        self.known.subscribe()
+        self.snapshot.subscribe()
     }
 
-    /// Keeps what is known current while it is awaited, through every failure that time can cure; what is known stays
-    /// meanwhile, and its staleness says how old it is. Returns why it cannot go on.
+    /// Keeps the snapshot current, retrying transient failures. During an outage the last snapshot stays
+    /// available and its staleness grows. Returns only on a permanent error.
     pub async fn keep(&self) -> Error {
         let mut failures = 0;
         loop {
-            let begun = Instant::now();
-            let error = match self.follow().await {
+            let started_at = Instant::now();
+            let error = match self.load_and_watch().await {
                 Ok(never) => match never {},
-                Err(error) if is_final(&error) => return error,
+                Err(error) if is_permanent(&error) => return error,
                 Err(error) => error,
             };
-            if begun.elapsed() > Duration::from_secs(60) {
+            if started_at.elapsed() > Duration::from_secs(60) {
                 failures = 0;
             }
             tracing::warn!(%error, service = self.service, "reloading a service's instances");
@@ -74,36 +74,38 @@ impl Resolver {
         }
     }
 
-    async fn follow(&self) -> Result<std::convert::Infallible, Error> {
+    async fn load_and_watch(&self) -> Result<std::convert::Infallible, Error> {
         let (mut catalog, mut revision) = self.registry.of_service(&self.service).await?;
-        self.show(&catalog, revision, Instant::now());
-        let mut instances = self.watch(keys::of_service(&self.service), revision).await?;
+        self.publish(&catalog, revision, Instant::now());
+        let mut instances = self.watch(keys::service_range(&self.service), revision).await?;
         let mut verdicts = self.watch(keys::verdicts(), revision).await?;
-        // What one watch says is no sign of life of the other.
-        let (mut heard_instances, mut heard_verdicts) = (Instant::now(), Instant::now());
+        // Track each watch separately: activity on one does not prove that the other is alive.
+        let mut instances_synced_at = Instant::now();
+        let mut verdicts_synced_at = Instant::now();
         loop {
-            let (came, heard) = tokio::select! {
-                came = instances.next() => (came, &mut heard_instances),
-                came = verdicts.next() => (came, &mut heard_verdicts),
+            let (update, synced_at) = tokio::select! {
+                update = instances.next() => (update, &mut instances_synced_at),
+                update = verdicts.next() => (update, &mut verdicts_synced_at),
             };
-            let Revision { revision: at, events } = came.unwrap_or_else(|| Err(ended()))?;
-            *heard = Instant::now();
-            revision = revision.max(at);
+            let Revision { revision: update_revision, events } =
+                update.unwrap_or_else(|| Err(watch_closed_error()))?;
+            *synced_at = Instant::now();
+            revision = revision.max(update_revision);
             events.iter().try_for_each(|event| catalog.apply(event))?;
-            self.show(&catalog, revision, heard_instances.min(heard_verdicts));
+            self.publish(&catalog, revision, instances_synced_at.min(verdicts_synced_at));
         }
     }
 
-    async fn watch(&self, range: chainfire_proto::KeyRange, read: i64) -> Result<Watch, Error> {
-        self.registry.client.watch(WatchRequest { range, from: read + 1, prev_kv: false }).await
+    async fn watch(&self, range: chainfire_proto::KeyRange, read_revision: i64) -> Result<Watch, Error> {
+        self.registry.client.watch(WatchRequest { range, from: read_revision + 1, prev_kv: false }).await
     }
 
-    fn show(&self, catalog: &Catalog, revision: i64, heard_at: Instant) {
+    fn publish(&self, catalog: &Catalog, revision: i64, synced_at: Instant) {
         let instances = catalog.available().cloned().collect();
-        self.known.send_replace(Some(Resolved { instances, revision, heard_at }));
+        self.snapshot.send_replace(Some(Resolved { instances, revision, synced_at }));
     }
 }
 
-fn ended() -> Error {
+fn watch_closed_error() -> Error {
     Error::NotNow { message: "the watch has ended".to_owned() }
 }

@@ -1,24 +1,23 @@
-//! The verdict on a node: what ChainFire's leader has found out about it, over more ways than one.
+//! Verdicts: node failures that ChainFire's leader has confirmed with more than one kind of probe.
 
 use serde::{Deserialize, Serialize};
 
 use super::keys;
 
-/// A node that is down, by decision of ChainFire's leader. The record is this as JSON; it stands for as long as the
-/// verdict does.
+/// The leader's decision that a node is down. Stored as JSON for as long as the node is marked down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The node, by its name in gossip.
+    /// The node's gossip name.
     pub node: String,
-    /// Milliseconds since 1970 when it was decided, by the leader's clock.
+    /// When the node was marked down, in Unix milliseconds on the leader's clock.
     pub since_ms: u64,
-    /// Who decided.
+    /// The leader that marked the node down.
     #[serde(default)]
     pub judge: String,
 }
 
 impl Verdict {
-    /// Where the verdict on a node stands.
+    /// Returns the registry key of a node's verdict.
     pub fn key_of(node: &str) -> String {
         keys::verdict(node)
     }

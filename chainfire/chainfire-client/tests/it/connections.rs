@@ -1,4 +1,4 @@
-//! Who may connect, and what becomes of a client whose node ends.
+//! TLS authentication and failover.
 
 use chainfire_client::{Client, ClientConfig, Error, Revision, WatchRequest};
 use chainfire_proto::KeyRange;
@@ -11,18 +11,20 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_has_no_certificate_of_the_cloud_gets_no_answer_where_one_is_asked_for() {
-    let (cloud, other) = (Cloud::new(), Cloud::new());
+async fn mutual_tls_rejects_missing_and_foreign_certificates() {
+    let cloud = Cloud::new();
+    let other = Cloud::new();
     let nodes = [cloud.single().await];
     let member = Client::connect(config(&nodes, cloud.member())).await.unwrap();
     put(&member, "a").await.unwrap();
-    let stranger = other.member();
-    let stranger = photon_runtime::ClientTls { identity_pem: stranger.identity_pem, ..cloud.anonymous() };
-    for credentials in [cloud.anonymous(), stranger, other.member()] {
-        let soon = std::time::Duration::from_secs(1);
-        let config = ClientConfig { request_timeout: soon, ..config(&nodes, credentials) };
-        let refused = put(&Client::new(config).unwrap(), "b").await.unwrap_err();
-        assert!(!refused.is_definite(), "{refused:?}");
+    let foreign_identity = other.member();
+    let foreign_identity =
+        photon_runtime::ClientTls { identity_pem: foreign_identity.identity_pem, ..cloud.anonymous() };
+    for credentials in [cloud.anonymous(), foreign_identity, other.member()] {
+        let short_timeout = std::time::Duration::from_secs(1);
+        let config = ClientConfig { request_timeout: short_timeout, ..config(&nodes, credentials) };
+        let error = put(&Client::new(config).unwrap(), "b").await.unwrap_err();
+        assert!(!error.is_definite(), "{error:?}");
     }
     assert!(!exists(&member, "b").await.unwrap());
     for node in nodes {
@@ -31,20 +33,21 @@ async fn whoever_has_no_certificate_of_the_cloud_gets_no_answer_where_one_is_ask
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_believes_the_cloud_is_served_where_no_certificate_is_asked_for() {
-    let (cloud, other) = (Cloud::new(), Cloud::new());
+async fn server_only_tls_serves_clients_that_trust_the_ca() {
+    let cloud = Cloud::new();
+    let other = Cloud::new();
     let nodes = [cloud.single_with(|config| config.client.tls = OpenTls::Server).await];
-    let anybody = Client::connect(config(&nodes, cloud.anonymous())).await.unwrap();
-    put(&anybody, "a").await.unwrap();
-    let elsewhere = Client::connect(config(&nodes, other.anonymous())).await;
-    assert!(matches!(elsewhere, Err(Error::Unavailable { .. })));
+    let anonymous = Client::connect(config(&nodes, cloud.anonymous())).await.unwrap();
+    put(&anonymous, "a").await.unwrap();
+    let wrong_ca_result = Client::connect(config(&nodes, other.anonymous())).await;
+    assert!(matches!(wrong_ca_result, Err(Error::Unavailable { .. })));
     for node in nodes {
         node.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn client_and_its_watch_go_on_when_any_node_ends() {
+async fn client_and_watch_survive_node_shutdown() {
     let cloud = Cloud::new();
     let mut nodes = cloud.three().await;
     let client = client(&cloud, &nodes);
@@ -55,12 +58,12 @@ async fn client_and_its_watch_go_on_when_any_node_ends() {
     nodes.remove(0).stop().await;
     put(&client, "meanwhile").await.unwrap();
     put(&client, "after").await.unwrap();
-    let mut seen = Vec::new();
-    while seen.len() < 3 {
+    let mut keys = Vec::new();
+    while keys.len() < 3 {
         let Revision { events, .. } = watch.next().await.unwrap().unwrap();
-        seen.extend(events.into_iter().map(|event| event.kv.unwrap().key));
+        keys.extend(events.into_iter().map(|event| event.kv.unwrap().key));
     }
-    assert_eq!(seen, [&b"before"[..], b"meanwhile", b"after"]);
+    assert_eq!(keys, [&b"before"[..], b"meanwhile", b"after"]);
     for node in nodes {
         node.stop().await;
     }

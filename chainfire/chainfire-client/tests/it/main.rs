@@ -1,10 +1,9 @@
-//! The client against ChainFire's own nodes, in this process: who may connect, who may do what, leases, and nodes that
-//! end.
+//! Tests the client against in-process ChainFire nodes: TLS, authorization, leases and failover.
 
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod calls;
-#[allow(dead_code, reason = "the server's own tests need more of it")]
+#[allow(dead_code, reason = "shared with the server's tests, which use the rest")]
 #[path = "../../../chainfire-server/tests/it/cloud.rs"]
 mod cloud;
 mod connections;

@@ -1,4 +1,4 @@
-//! Users: a password becomes a token, and a token that is worthless another one, without the caller's doing.
+//! Password authentication and automatic token refresh.
 
 use std::{
     future::ready,
@@ -13,45 +13,45 @@ use chainfire_proto::{
 use futures::StreamExt as _;
 
 use crate::{
-    calls::{client, client_of, exists, put},
+    calls::{client, exists, put, user_client},
     cloud::{Cloud, Running, wait_for},
     users::{auth, enable, token, with},
 };
 
-/// Lets everybody do everything, and then asks for passwords again; the key of tokens is another one then.
-async fn enable_anew(node: &Running) {
+/// Disables and re-enables authentication, which rotates the token signing key.
+async fn rotate_token_key(node: &Running) {
     let root = token(node, "root", "root's").await.unwrap();
     auth(node).auth_disable(with(&root, AuthDisableRequest {})).await.unwrap();
     auth(node).auth_enable(AuthEnableRequest {}).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_may_do_what_the_roles_allow_and_nobody_else_anything() {
+async fn access_requires_valid_password_and_role() {
     let cloud = Cloud::new();
     let nodes = cloud.three().await;
     enable(&nodes[0]).await;
-    let alice = client_of(&cloud, &nodes, "alice", "alice's");
+    let alice = user_client(&cloud, &nodes, "alice", "alice's");
     put(&alice, "a").await.unwrap();
     assert!(exists(&alice, "a").await.unwrap());
-    let refused = [
+    let errors = [
         put(&alice, "b").await.unwrap_err(),
         exists(&alice, "b").await.unwrap_err(),
-        put(&client_of(&cloud, &nodes, "alice", "guessed"), "a").await.unwrap_err(),
-        put(&client_of(&cloud, &nodes, "nobody", "nobody's"), "a").await.unwrap_err(),
+        put(&user_client(&cloud, &nodes, "alice", "guessed"), "a").await.unwrap_err(),
+        put(&user_client(&cloud, &nodes, "nobody", "nobody's"), "a").await.unwrap_err(),
         put(&client(&cloud, &nodes), "a").await.unwrap_err(),
     ];
-    assert!(refused.iter().all(|error| matches!(error, Error::Denied { .. })), "{refused:?}");
+    assert!(errors.iter().all(|error| matches!(error, Error::Denied { .. })), "{errors:?}");
     for node in nodes {
         node.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_of_some_keys_watches_them_from_now_on() {
+async fn restricted_user_can_watch_from_current_revision() {
     let cloud = Cloud::new();
     let nodes = [cloud.single().await];
     enable(&nodes[0]).await;
-    let alice = client_of(&cloud, &nodes, "alice", "alice's");
+    let alice = user_client(&cloud, &nodes, "alice", "alice's");
     put(&alice, "a").await.unwrap();
     let range = KeyRange::prefix("a");
     let newest = alice.revision_at(&range).await.unwrap();
@@ -66,16 +66,16 @@ async fn user_of_some_keys_watches_them_from_now_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn token_that_has_become_worthless_is_replaced_unnoticed() {
+async fn invalidated_token_is_refreshed() {
     let cloud = Cloud::new();
     let nodes = [cloud.single().await];
     enable(&nodes[0]).await;
-    let alice = client_of(&cloud, &nodes, "alice", "alice's");
+    let alice = user_client(&cloud, &nodes, "alice", "alice's");
     put(&alice, "a").await.unwrap();
-    // The newest key and the one before it are good.
-    enable_anew(&nodes[0]).await;
+    // Both the current and the previous signing key are accepted, so rotate twice.
+    rotate_token_key(&nodes[0]).await;
     put(&alice, "a").await.unwrap();
-    enable_anew(&nodes[0]).await;
+    rotate_token_key(&nodes[0]).await;
     put(&alice, "a").await.unwrap();
     assert!(exists(&alice, "a").await.unwrap());
     for node in nodes {
@@ -84,14 +84,15 @@ async fn token_that_has_become_worthless_is_replaced_unnoticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn token_that_was_not_used_for_its_lifetime_is_replaced_unnoticed() {
+async fn expired_token_is_refreshed() {
     let cloud = Cloud::new();
     let nodes = [cloud.single_with(|config| config.client.token_ttl_s = 3).await];
     enable(&nodes[0]).await;
-    let alice = client_of(&cloud, &nodes, "alice", "alice's");
+    let alice = user_client(&cloud, &nodes, "alice", "alice's");
     put(&alice, "a").await.unwrap();
-    let used = Instant::now();
-    wait_for("its time is over", async || (used.elapsed() > Duration::from_secs(3)).then_some(())).await;
+    let last_used_at = Instant::now();
+    wait_for("the token expires", async || (last_used_at.elapsed() > Duration::from_secs(3)).then_some(()))
+        .await;
     put(&alice, "a").await.unwrap();
     for node in nodes {
         node.stop().await;
@@ -99,10 +100,10 @@ async fn token_that_was_not_used_for_its_lifetime_is_replaced_unnoticed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_is_served_before_passwords_are_asked_for_and_after() {
+async fn client_adapts_when_auth_is_enabled_and_disabled() {
     let cloud = Cloud::new();
     let nodes = [cloud.single().await];
-    let alice = client_of(&cloud, &nodes, "alice", "alice's");
+    let alice = user_client(&cloud, &nodes, "alice", "alice's");
     put(&alice, "other").await.unwrap();
     enable(&nodes[0]).await;
     put(&alice, "a").await.unwrap();
