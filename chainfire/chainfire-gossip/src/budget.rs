@@ -1,18 +1,20 @@
-//! Ejection budget: limits how much of a service is marked down at once, so a faulty detector cannot remove all of it.
+//! Ejection budget: limits how much of a service is marked down at once, so a faulty detector cannot remove
+//! all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::identity::NodeId;
 
-/// Percent of a service's instances that may be marked down, at most. More cannot be configured.
+/// Upper bound on the configurable percentage of a service's instances that may be marked down.
 pub const DOWN_PERCENT_MAX: u8 = 50;
 
-/// The nodes on which each service has an instance, whether it is marked down or not.
+/// Maps each service to the nodes that run an instance of it, including nodes marked down.
 pub type Census = BTreeMap<String, BTreeSet<NodeId>>;
 
-/// The first service of which more than `percent` would be down if `node` were marked down beside those that are.
+/// Returns the first service whose ejection budget would be exceeded, that is, of which more than `percent`
+/// would be down, if `node` were added to `down`.
 ///
-/// A service's only instance is therefore never marked down: nothing would be won by it.
+/// A service's only instance is therefore never marked down, which would gain nothing.
 ///
 /// ```
 /// # use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +32,12 @@ pub fn exhausted<'a>(
     percent: u8,
 ) -> Option<&'a str> {
     let percent = usize::from(percent.min(DOWN_PERCENT_MAX));
-    let too_much = |instances: &BTreeSet<NodeId>| {
-        let others =
+    let exceeds_budget = |instances: &BTreeSet<NodeId>| {
+        let already_down =
             instances.iter().filter(|instance| **instance != node && down.contains(instance)).count();
-        instances.contains(&node) && (others + 1) * 100 > instances.len() * percent
+        instances.contains(&node) && (already_down + 1) * 100 > instances.len() * percent
     };
-    census.iter().find(|(_, instances)| too_much(instances)).map(|(service, _)| service.as_str())
+    census.iter().find(|(_, instances)| exceeds_budget(instances)).map(|(service, _)| service.as_str())
 }
 
 #[cfg(test)]
@@ -46,7 +48,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn never_less_than_half_of_any_service_is_left(
+        fn at_least_half_of_each_service_stays_up(
             census in proptest::collection::btree_map("[a-c]", proptest::collection::btree_set((0..12_u64).prop_map(NodeId), 1..8), 1..4),
             failing in proptest::collection::vec((0..12_u64).prop_map(NodeId), 0..12),
             percent: u8,

@@ -1,4 +1,4 @@
-//! SWIM's messages as bytes, for foca: fixed fields, network order.
+//! Wire encoding of foca's SWIM messages: fixed-size fields in network byte order.
 
 use bytes::{Buf, BufMut};
 use foca::{Header, Member, Message, State};
@@ -8,7 +8,7 @@ use crate::{
     wire::{Malformed, Reader, addr_bytes, put_addr},
 };
 
-/// Says how foca's headers and members are written.
+/// Encodes and decodes foca's headers and members.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Codec;
 
@@ -31,11 +31,11 @@ impl foca::Codec<Identity> for Codec {
         bytes.put_u16(header.src_incarnation);
         put_identity(&mut bytes, &header.dst);
         put_message(&mut bytes, &header.message);
-        put_whole(buf, &bytes)
+        put_if_fits(buf, &bytes)
     }
 
     fn decode_header(&mut self, buf: impl Buf) -> Result<Header<Identity>, CodecError> {
-        read_from(buf, header)
+        read_from(buf, read_header)
     }
 
     fn encode_member(&mut self, member: &Member<Identity>, mut buf: impl BufMut) -> Result<(), CodecError> {
@@ -53,24 +53,24 @@ impl foca::Codec<Identity> for Codec {
     }
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<Member<Identity>, CodecError> {
-        read_from(buf, member)
+        read_from(buf, read_member)
     }
 }
 
-/// Reads one item and moves `buf` on to behind it.
+/// Reads one item and advances `buf` past it.
 fn read_from<T>(
     mut buf: impl Buf,
     read: impl Fn(&mut Reader<'_>) -> Result<T, Malformed>,
 ) -> Result<T, CodecError> {
     let mut reader = Reader(buf.chunk());
-    let before = reader.0.len();
+    let initial_len = reader.0.len();
     let item = read(&mut reader)?;
-    let taken = before - reader.0.len();
-    buf.advance(taken);
+    let consumed = initial_len - reader.0.len();
+    buf.advance(consumed);
     Ok(item)
 }
 
-fn put_whole(mut buf: impl BufMut, bytes: &[u8]) -> Result<(), CodecError> {
+fn put_if_fits(mut buf: impl BufMut, bytes: &[u8]) -> Result<(), CodecError> {
     if buf.remaining_mut() < bytes.len() {
         return Err(CodecError::Full);
     }
@@ -78,18 +78,17 @@ fn put_whole(mut buf: impl BufMut, bytes: &[u8]) -> Result<(), CodecError> {
     Ok(())
 }
 
-/// The header that a message begins with.
-pub(crate) fn header(reader: &mut Reader<'_>) -> Result<Header<Identity>, Malformed> {
+pub(crate) fn read_header(reader: &mut Reader<'_>) -> Result<Header<Identity>, Malformed> {
     Ok(Header {
-        src: identity(reader)?,
+        src: read_identity(reader)?,
         src_incarnation: reader.u16()?,
-        dst: identity(reader)?,
-        message: message(reader)?,
+        dst: read_identity(reader)?,
+        message: read_message(reader)?,
     })
 }
 
-fn member(reader: &mut Reader<'_>) -> Result<Member<Identity>, Malformed> {
-    let id = identity(reader)?;
+fn read_member(reader: &mut Reader<'_>) -> Result<Member<Identity>, Malformed> {
+    let id = read_identity(reader)?;
     let incarnation = reader.u16()?;
     let state = match reader.u8()? {
         0 => State::Alive,
@@ -111,7 +110,7 @@ pub(crate) fn put_identity(out: &mut impl BufMut, identity: &Identity) {
     out.put_u8(identity.leaving.into());
 }
 
-pub(crate) fn identity(reader: &mut Reader<'_>) -> Result<Identity, Malformed> {
+pub(crate) fn read_identity(reader: &mut Reader<'_>) -> Result<Identity, Malformed> {
     let node = NodeId(reader.u64()?);
     let addr = reader.addr()?;
     let generation = reader.u64()?;
@@ -143,14 +142,14 @@ fn put_message(out: &mut Vec<u8>, message: &Message<Identity>) {
     }
 }
 
-fn message(reader: &mut Reader<'_>) -> Result<Message<Identity>, Malformed> {
+fn read_message(reader: &mut Reader<'_>) -> Result<Message<Identity>, Malformed> {
     let tag = reader.u8()?;
     match tag {
         0 => Ok(Message::Ping(reader.u8()?)),
         1 => Ok(Message::Ack(reader.u8()?)),
         2..=5 => {
             let probe_number = reader.u8()?;
-            Ok(indirect(tag, identity(reader)?, probe_number))
+            Ok(indirect_message(tag, read_identity(reader)?, probe_number))
         }
         6 => Ok(Message::Announce),
         7 => Ok(Message::Feed),
@@ -161,7 +160,7 @@ fn message(reader: &mut Reader<'_>) -> Result<Message<Identity>, Malformed> {
     }
 }
 
-fn indirect(tag: u8, peer: Identity, probe_number: u8) -> Message<Identity> {
+fn indirect_message(tag: u8, peer: Identity, probe_number: u8) -> Message<Identity> {
     match tag {
         2 => Message::PingReq { target: peer, probe_number },
         3 => Message::IndirectPing { origin: peer, probe_number },
@@ -189,7 +188,8 @@ mod tests {
         prop_oneof![
             number.prop_map(Message::Ping),
             number.prop_map(Message::Ack),
-            (2..=5_u8, any_identity(), number).prop_map(|(tag, peer, number)| indirect(tag, peer, number)),
+            (2..=5_u8, any_identity(), number)
+                .prop_map(|(tag, peer, number)| indirect_message(tag, peer, number)),
             Just(Message::Announce),
             Just(Message::Feed),
             Just(Message::Gossip),
@@ -200,7 +200,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn header_is_read_as_it_was_written(
+        fn header_round_trips(
             src in any_identity(), dst in any_identity(), src_incarnation: u16, message in any_message(),
         ) {
             let header = Header { src, src_incarnation, dst, message };
@@ -212,11 +212,11 @@ mod tests {
         }
 
         #[test]
-        fn member_is_read_as_it_was_written_and_never_half(id in any_identity(), incarnation: u16, room in 0..60_usize) {
+        fn member_round_trips_or_writes_nothing(id in any_identity(), incarnation: u16, capacity in 0..60_usize) {
             for state in [State::Alive, State::Suspect, State::Down] {
                 let member = Member::new(id, incarnation, state);
                 let mut bytes = Vec::new();
-                match Codec.encode_member(&member, (&mut bytes).limit(room)) {
+                match Codec.encode_member(&member, (&mut bytes).limit(capacity)) {
                     Ok(()) => prop_assert_eq!(Codec.decode_member(bytes.as_slice()).unwrap(), member),
                     Err(error) => prop_assert!(error == CodecError::Full && bytes.is_empty()),
                 }
@@ -224,7 +224,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn decoding_arbitrary_bytes_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             let _header = Codec.decode_header(bytes.as_slice());
             let _member = Codec.decode_member(bytes.as_slice());
         }

@@ -6,37 +6,37 @@ use foca::PeriodicParams;
 
 use crate::{frame::SWIM_BYTES_MAX, identity::Identity};
 
-/// Timings of the protocol. They must be the same on all nodes of a cluster only in so far as failures are found as
-/// fast as the slowest node looks for them.
+/// Protocol timings. They may differ between nodes, but failure detection is then only as fast as the slowest
+/// node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// One member is probed in each such period.
+    /// Interval between probes. Each probe targets one member.
     pub probe_period: Duration,
-    /// An answer that takes longer is asked for over other members and over TCP. Well below the period.
+    /// How long to wait for an ack before probing indirectly and over TCP. At most half of `probe_period`.
     pub probe_timeout: Duration,
-    /// How long a member of a cluster of ten or fewer has to refute a suspicion; larger clusters take longer, with the
-    /// logarithm of their size.
+    /// How long a member of a cluster of ten or fewer has to refute a suspicion; larger clusters take longer,
+    /// with the logarithm of their size.
     pub suspicion: Duration,
-    /// News is told to others in each such period, while there is any.
+    /// Interval between gossip rounds while there are updates to spread.
     pub gossip_period: Duration,
-    /// To how many at once.
+    /// Number of members that each gossip round is sent to.
     pub gossip_fanout: u8,
-    /// How many members are asked to probe one that did not answer.
+    /// Number of members that indirectly probe an unresponsive member.
     pub indirect_probes: u8,
-    /// A node that knows nobody announces itself to its seeds each such period.
+    /// Interval at which a node without known members announces itself to all seeds.
     pub join_period: Duration,
-    /// A node that knows others announces itself to a seed that is not among them each such period.
+    /// Interval at which a joined node announces itself to a seed that is not a known member.
     pub seed_period: Duration,
-    /// Members that are down are announced to in each such period, so that the two sides of a partition find together.
+    /// Interval between announcements to down members, which lets a partition heal.
     pub down_announce_period: Duration,
-    /// A member is asked for other members each such period.
+    /// Interval between requests for another member's member list.
     pub feed_period: Duration,
-    /// Members that failed or left are forgotten after this.
+    /// How long failed and departed members are remembered.
     pub forget_after: Duration,
 }
 
 impl Default for Config {
-    /// For a local network: a failure is known to 64 nodes within 3.5 s, to 5 within 2 s.
+    /// LAN defaults: a failure is detected within 2 s by 5 nodes and within 3.5 s by 64.
     fn default() -> Self {
         Self {
             probe_period: Duration::from_millis(250),
@@ -54,32 +54,32 @@ impl Default for Config {
     }
 }
 
-/// A setting that cannot work.
+/// An invalid gossip setting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// A period or a number is zero.
+    /// An interval or count is zero.
     #[error("{0} must not be zero")]
     Zero(&'static str),
-    /// A probe could not end before the next.
+    /// The probe timeout leaves too little time for indirect probes.
     #[error(
         "probe_timeout {timeout:?} must be at most half of probe_period {period:?}: indirect probes need the rest"
     )]
     TimeoutTooLong {
-        /// As given.
+        /// The configured `probe_timeout`.
         timeout: Duration,
-        /// As given.
+        /// The configured `probe_period`.
         period: Duration,
     },
-    /// Nobody could send to this address.
+    /// The advertised address has an unspecified IP or port 0.
     #[error("address {0} cannot be advertised; give one with an IP address and a port")]
     Address(std::net::SocketAddr),
 }
 
 impl Config {
-    /// Refuses what cannot work.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// When a period or a number is zero, or a probe's timeout is over half of its period.
+    /// If an interval or count is zero, or `probe_timeout` exceeds half of `probe_period`.
     pub fn check(&self) -> Result<(), ConfigError> {
         let periods = [
             ("probe_period", self.probe_period),
@@ -106,28 +106,29 @@ impl Config {
         Ok(())
     }
 
-    /// How long a member of a cluster of so many nodes has to refute a suspicion.
-    pub(crate) fn suspicion_of(&self, nodes: usize) -> Duration {
+    /// How long a member has to refute a suspicion in a cluster of size `nodes`.
+    pub(crate) fn suspicion_timeout(&self, nodes: usize) -> Duration {
         // log10, as ilog2 × 0.3.
         self.suspicion * (nodes.max(1).ilog2() * 3).max(10) / 10
     }
 
-    /// The same for foca, in a cluster of so many nodes.
-    pub(crate) fn swim(&self, nodes: usize) -> foca::Config {
-        let digits = nodes.max(1).ilog2();
-        let every = |frequency, count| Some(PeriodicParams { frequency, num_members: nonzero(count).into() });
+    /// The foca configuration for a cluster of size `nodes`.
+    pub(crate) fn foca_config(&self, nodes: usize) -> foca::Config {
+        let log2_nodes = nodes.max(1).ilog2();
+        let periodic =
+            |frequency, count| Some(PeriodicParams { frequency, num_members: nonzero(count).into() });
         foca::Config {
             probe_period: self.probe_period,
             probe_rtt: self.probe_timeout,
             num_indirect_probes: nonzero(self.indirect_probes).into(),
-            max_transmissions: nonzero(u8::try_from(digits + 8).unwrap_or(u8::MAX)),
-            suspect_to_down_after: self.suspicion_of(nodes),
+            max_transmissions: nonzero(u8::try_from(log2_nodes + 8).unwrap_or(u8::MAX)),
+            suspect_to_down_after: self.suspicion_timeout(nodes),
             remove_down_after: Some(self.forget_after),
             max_packet_size: SWIM_PACKET,
             notify_down_members: true,
-            periodic_announce: every(self.feed_period, 1),
-            periodic_announce_to_down_members: every(self.down_announce_period, 2),
-            periodic_gossip: every(self.gossip_period, self.gossip_fanout),
+            periodic_announce: periodic(self.feed_period, 1),
+            periodic_announce_to_down_members: periodic(self.down_announce_period, 2),
+            periodic_gossip: periodic(self.gossip_period, self.gossip_fanout),
         }
     }
 }
@@ -151,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_work_is_refused_by_name() {
+    fn invalid_settings_are_rejected() {
         assert_eq!(Config::default().check(), Ok(()));
         let zero = Config { gossip_fanout: 0, ..Config::default() };
         assert_eq!(zero.check(), Err(ConfigError::Zero("gossip_fanout")));
@@ -160,8 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn larger_clusters_wait_longer_and_tell_news_more_often() {
-        let (small, large) = (Config::default().swim(5), Config::default().swim(64));
+    fn suspicion_timeout_and_retransmits_grow_with_cluster_size() {
+        let small = Config::default().foca_config(5);
+        let large = Config::default().foca_config(64);
         assert_eq!(small.suspect_to_down_after, Duration::from_millis(500));
         assert_eq!(large.suspect_to_down_after, Duration::from_millis(900));
         assert!(large.max_transmissions > small.max_transmissions);

@@ -1,9 +1,12 @@
-//! Failure confirmation: turns gossip's suspicions into verdicts for the registry's writer.
+//! Failure confirmation: turns gossip's failure hints into verdicts for the registry's writer. No clock or
+//! I/O.
 //!
-//! Gossip's word that a node failed opens a case. The node is asked over a second way, several times; any answer keeps
-//! it in. When all are silent, and the budget of every service that it runs allows it, the verdict is proposed. What is
-//! committed comes back with the next [`step`](FailureConfirmer::step), so a proposal that was lost is made again, and a judge
-//! that begins in the middle, on a new leader, takes over from what is committed. Pure: no clock, no socket.
+//! A hint opens a case, and the node is probed several times over a path other than gossip. Any response
+//! keeps it up. If all probes time out and the ejection budget of each of its services allows it, a verdict
+//! is proposed.
+//!
+//! Each [`step`](FailureConfirmer::step) receives the committed state. A lost proposal is therefore repeated,
+//! and a new leader's confirmer resumes from that state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,22 +19,22 @@ use crate::{
     identity::NodeId,
 };
 
-/// How a judge comes to its verdicts.
+/// Settings of a [`FailureConfirmer`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Questions that must all stay unanswered.
+    /// Number of probes that must all time out.
     pub questions: u8,
-    /// Time between two of them.
+    /// Interval between those probes.
     pub spacing: Duration,
-    /// How long an answer may take.
+    /// Timeout of one probe.
     pub timeout: Duration,
-    /// How long until a node in doubt, or one that is down, is asked again.
+    /// Delay before probing a disputed or down node again.
     pub again_after: Duration,
-    /// Percent of a service's instances that may be down; over 50 counts as 50.
+    /// Percentage of a service's instances that may be marked down. Capped at 50.
     pub down_percent: u8,
-    /// Failures of a node that have no consequence; with more it is kept out until they are forgiven.
+    /// Number of recent failures tolerated. With more, the node stays marked down until the count decays.
     pub flaps_allowed: u32,
-    /// One failure of a node is forgiven after each such period.
+    /// Interval at which a node's failure count decreases by one.
     pub forgive_after: Duration,
 }
 
@@ -49,49 +52,51 @@ impl Default for Rules {
     }
 }
 
-/// A question to a node, over another way than gossip's. Its outcome goes to [`FailureConfirmer::answered`] or [`FailureConfirmer::silent`].
+/// A probe of a node over a path other than gossip. Report its outcome to [`FailureConfirmer::answered`] or
+/// [`FailureConfirmer::silent`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Question {
-    /// Whom to ask.
+pub struct LivenessProbe {
+    /// The node to probe.
     pub node: NodeId,
-    /// When it was asked.
+    /// When the probe was issued.
     pub asked_at: Duration,
 }
 
-/// What the registry is to say.
+/// A node status to write to the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// The node is down.
     Failed,
-    /// It is there again.
+    /// The node has recovered.
     Alive,
-    /// It is gone because it said so.
+    /// The node left gracefully.
     Left,
 }
 
-/// What is to be done.
+/// An action for the caller to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Ask; an answer counts within [`Rules::timeout`].
-    Ask(Question),
-    /// Propose this to the registry.
+    /// Probe the node, waiting up to [`Rules::timeout`] for a response.
+    Ask(LivenessProbe),
+    /// Write the verdict to the registry.
     Propose(NodeId, Verdict),
-    /// Nothing: the node is down, but too much of this service would be. It is looked at again.
+    /// No action: the node is unreachable, but the named service's ejection budget is exhausted. The node is
+    /// checked again later.
     Withheld(NodeId, String),
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// So many questions were asked, so many stayed unanswered.
-    Asking { asked: u8, silent: u8 },
-    /// It answered, while gossip still says that it failed.
-    Doubted,
-    /// It is down, and maybe the registry does not know yet.
-    Condemned,
-    /// The registry says that it is down; `answered` says that it is not.
+    /// Probes are in progress.
+    Probing { sent: u8, timed_out: u8 },
+    /// Gossip reports a failure, but the node responded or the verdict was withheld.
+    Disputed,
+    /// The failure is confirmed, but the verdict may not be committed yet.
+    Confirmed,
+    /// The registry marks the node down. `answered` is set if it has responded since.
     Down { answered: bool },
-    /// It said farewell.
-    Farewell,
+    /// The node left gracefully.
+    Departed,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -101,7 +106,7 @@ struct Case {
     next_at: Duration,
 }
 
-/// All open cases.
+/// Confirms suspected node failures and proposes verdicts.
 #[derive(Debug)]
 pub struct FailureConfirmer {
     rules: Rules,
@@ -110,7 +115,7 @@ pub struct FailureConfirmer {
 }
 
 impl FailureConfirmer {
-    /// A judge without cases. It asks at least once, and again after a millisecond at the soonest.
+    /// Creates a confirmer. `questions` is raised to at least 1, and `again_after` to at least 1 ms.
     pub fn new(mut rules: Rules) -> Self {
         rules.questions = rules.questions.max(1);
         rules.again_after = rules.again_after.max(Duration::from_millis(1));
@@ -118,16 +123,16 @@ impl FailureConfirmer {
         Self { rules, damping, cases: BTreeMap::new() }
     }
 
-    /// Gossip says that the node failed.
+    /// Records a failure hint from gossip.
     pub fn hint(&mut self, now: Duration, node: NodeId) {
-        let case = Case { stage: Stage::Asking { asked: 0, silent: 0 }, opened_at: now, next_at: now };
-        let open = self.cases.entry(node).or_insert(case);
-        if matches!(open.stage, Stage::Doubted) {
-            *open = case;
+        let case = Case { stage: Stage::Probing { sent: 0, timed_out: 0 }, opened_at: now, next_at: now };
+        let current = self.cases.entry(node).or_insert(case);
+        if matches!(current.stage, Stage::Disputed) {
+            *current = case;
         }
     }
 
-    /// Gossip says that the node is there.
+    /// Records that gossip sees the node alive again.
     pub fn returned(&mut self, now: Duration, node: NodeId) {
         match self.cases.get_mut(&node) {
             Some(case) if matches!(case.stage, Stage::Down { .. }) => case.next_at = now,
@@ -135,67 +140,72 @@ impl FailureConfirmer {
         }
     }
 
-    /// Gossip says that the node said farewell.
+    /// Records that the node left gracefully.
     pub fn left(&mut self, now: Duration, node: NodeId) {
-        self.cases.insert(node, Case { stage: Stage::Farewell, opened_at: now, next_at: now });
+        self.cases.insert(node, Case { stage: Stage::Departed, opened_at: now, next_at: now });
     }
 
-    /// The node is of no interest any more.
+    /// Stops tracking the node.
     pub fn forget(&mut self, node: NodeId) {
         self.cases.remove(&node);
     }
 
-    /// The node answered.
-    pub fn answered(&mut self, now: Duration, question: Question) {
-        let Some(case) = self.cases.get_mut(&question.node) else { return };
+    /// Records a successful probe.
+    pub fn answered(&mut self, now: Duration, probe: LivenessProbe) {
+        let Some(case) = self.cases.get_mut(&probe.node) else { return };
         match &mut case.stage {
-            Stage::Down { answered } => (*answered, case.next_at) = (true, now),
-            Stage::Asking { .. } | Stage::Condemned => {
-                case.stage = Stage::Doubted;
+            Stage::Down { answered } => {
+                *answered = true;
+                case.next_at = now;
+            }
+            Stage::Probing { .. } | Stage::Confirmed => {
+                case.stage = Stage::Disputed;
                 case.next_at = now + self.rules.again_after;
             }
-            Stage::Doubted | Stage::Farewell => {}
+            Stage::Disputed | Stage::Departed => {}
         }
     }
 
-    /// The node did not answer in time. When the time was long over before that was noticed, this judge stood still
-    /// itself, and the question does not count.
-    pub fn silent(&mut self, now: Duration, question: Question) {
-        let Some(case) = self.cases.get_mut(&question.node) else { return };
-        let Stage::Asking { asked, silent } = &mut case.stage else { return };
-        if question.asked_at < case.opened_at {
+    /// Records a probe timeout. A timeout that is reported very late does not count, because it means that
+    /// this process stalled.
+    pub fn silent(&mut self, now: Duration, probe: LivenessProbe) {
+        let Some(case) = self.cases.get_mut(&probe.node) else { return };
+        let Stage::Probing { sent, timed_out } = &mut case.stage else { return };
+        if probe.asked_at < case.opened_at {
             return;
         }
-        if now.saturating_sub(question.asked_at) > self.rules.timeout * 2 {
-            (*asked, case.next_at) = (asked.saturating_sub(1), now);
+        if now.saturating_sub(probe.asked_at) > self.rules.timeout * 2 {
+            *sent = sent.saturating_sub(1);
+            case.next_at = now;
         } else {
-            *silent += 1;
-            if *silent >= self.rules.questions {
+            *timed_out += 1;
+            if *timed_out >= self.rules.questions {
                 case.next_at = now;
             }
         }
     }
 
-    /// When [`step`](FailureConfirmer::step) is to be called; after every other call as well.
+    /// When [`step`](FailureConfirmer::step) is next due. Also call `step` after any other method.
     pub fn step_at(&self) -> Option<Duration> {
         self.cases.values().map(|case| case.next_at).min()
     }
 
-    /// What is to be done now, when the registry holds these instances and calls these nodes down.
+    /// Returns the actions that are due, given the registry's instances (`census`) and the nodes it marks
+    /// `down`.
     pub fn step(&mut self, now: Duration, census: &Census, down: &BTreeSet<NodeId>) -> Vec<Step> {
-        self.follow(now, down);
+        self.sync_with_committed(now, down);
         let due = self.cases.iter().filter(|(_, case)| case.next_at <= now).map(|(node, _)| *node);
         let due = due.collect::<Vec<_>>();
         due.into_iter().flat_map(|node| self.advance(now, node, census, down)).collect()
     }
 
-    /// Takes over what is committed.
-    fn follow(&mut self, now: Duration, down: &BTreeSet<NodeId>) {
+    /// Updates the cases from the committed set of down nodes.
+    fn sync_with_committed(&mut self, now: Duration, down: &BTreeSet<NodeId>) {
         for node in down {
             let case = Case { stage: Stage::Down { answered: false }, opened_at: now, next_at: now };
-            let open = self.cases.entry(*node).or_insert(case);
-            if !matches!(open.stage, Stage::Down { .. } | Stage::Farewell) {
-                *open = case;
+            let current = self.cases.entry(*node).or_insert(case);
+            if !matches!(current.stage, Stage::Down { .. } | Stage::Departed) {
+                *current = case;
             }
         }
         self.cases.retain(|node, case| !matches!(case.stage, Stage::Down { .. }) || down.contains(node));
@@ -210,57 +220,60 @@ impl FailureConfirmer {
     ) -> Vec<Step> {
         let Some(case) = self.cases.get_mut(&node) else { return Vec::new() };
         case.next_at = now + self.rules.again_after;
-        let ask = Step::Ask(Question { node, asked_at: now });
+        let probe_step = Step::Ask(LivenessProbe { node, asked_at: now });
         match &mut case.stage {
-            Stage::Asking { silent, .. } if *silent >= self.rules.questions => {
-                self.condemn(now, node, census, down)
+            Stage::Probing { timed_out, .. } if *timed_out >= self.rules.questions => {
+                self.confirm_failure(now, node, census, down)
             }
-            Stage::Asking { asked, .. } if *asked < self.rules.questions => {
-                *asked += 1;
+            Stage::Probing { sent, .. } if *sent < self.rules.questions => {
+                *sent += 1;
                 case.next_at = now + self.rules.spacing;
-                vec![ask]
+                vec![probe_step]
             }
-            Stage::Asking { .. } => Vec::new(),
-            Stage::Doubted => {
-                (case.stage, case.opened_at) = (Stage::Asking { asked: 1, silent: 0 }, now);
+            Stage::Probing { .. } => Vec::new(),
+            Stage::Disputed => {
+                case.stage = Stage::Probing { sent: 1, timed_out: 0 };
+                case.opened_at = now;
                 case.next_at = now + self.rules.spacing;
-                vec![ask]
+                vec![probe_step]
             }
-            Stage::Condemned => vec![Step::Propose(node, Verdict::Failed)],
-            Stage::Down { answered: true } if !self.damping.holds(now, node) => {
+            Stage::Confirmed => vec![Step::Propose(node, Verdict::Failed)],
+            Stage::Down { answered: true } if !self.damping.is_suppressed(now, node) => {
                 case.stage = Stage::Down { answered: false };
                 vec![Step::Propose(node, Verdict::Alive)]
             }
             Stage::Down { answered } => {
                 *answered = false;
-                vec![ask]
+                vec![probe_step]
             }
-            Stage::Farewell => {
+            Stage::Departed => {
                 self.cases.remove(&node);
                 vec![Step::Propose(node, Verdict::Left)]
             }
         }
     }
 
-    /// All questions stayed unanswered. What is proposed counts for the budget before it is committed.
-    fn condemn(
+    /// Proposes a failure verdict after all probes timed out, if the budget allows it. Uncommitted proposals
+    /// count against the budget.
+    fn confirm_failure(
         &mut self,
         now: Duration,
         node: NodeId,
         census: &Census,
         down: &BTreeSet<NodeId>,
     ) -> Vec<Step> {
-        let condemned = self.cases.iter().filter(|(_, case)| matches!(case.stage, Stage::Condemned));
-        let down = condemned.map(|(node, _)| *node).chain(down.iter().copied()).collect();
-        let withheld = exhausted(node, census, &down, self.rules.down_percent);
+        let confirmed = self.cases.iter().filter(|(_, case)| matches!(case.stage, Stage::Confirmed));
+        let down = confirmed.map(|(node, _)| *node).chain(down.iter().copied()).collect();
+        let exhausted_service = exhausted(node, census, &down, self.rules.down_percent);
         let Some(case) = self.cases.get_mut(&node) else { return Vec::new() };
-        if let Some(service) = withheld {
-            // Asked anew before it is looked at again.
-            (case.stage, case.opened_at) = (Stage::Doubted, now);
+        if let Some(service) = exhausted_service {
+            // Probe the node again before rechecking the budget.
+            case.stage = Stage::Disputed;
+            case.opened_at = now;
             return vec![Step::Withheld(node, service.to_owned())];
         }
-        case.stage = Stage::Condemned;
-        self.damping.failed(now, node);
+        case.stage = Stage::Confirmed;
+        self.damping.record_failure(now, node);
         vec![Step::Propose(node, Verdict::Failed)]
     }
 }

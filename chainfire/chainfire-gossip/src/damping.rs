@@ -1,10 +1,10 @@
-//! Nodes that fail and return over and over are kept out for longer (after RFC 2439).
+//! Flap damping: a node that fails repeatedly stays marked down longer (modelled on RFC 2439).
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::identity::NodeId;
 
-/// Failures beyond the allowed ones that are counted; more make the time that a node is kept out no longer.
+/// Maximum number of failures counted beyond the allowed ones. This bounds the suppression time.
 const EXCESS_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug)]
@@ -13,7 +13,7 @@ struct Record {
     since: Duration,
 }
 
-/// How often each node failed lately.
+/// Recent failure counts per node.
 #[derive(Debug)]
 pub(crate) struct Damping {
     allowed: u32,
@@ -26,21 +26,20 @@ impl Damping {
         Self { allowed, forgive_after, records: BTreeMap::new() }
     }
 
-    /// The node was marked down.
-    pub(crate) fn failed(&mut self, now: Duration, node: NodeId) {
-        self.forgive(now);
+    pub(crate) fn record_failure(&mut self, now: Duration, node: NodeId) {
+        self.decay(now);
         let record = self.records.entry(node).or_insert(Record { failures: 0, since: now });
         record.failures = (record.failures + 1).min(self.allowed + EXCESS_MAX);
     }
 
-    /// Whether the node is kept out although it answers.
-    pub(crate) fn holds(&mut self, now: Duration, node: NodeId) -> bool {
-        self.forgive(now);
+    /// Whether the node must stay marked down even though it responds.
+    pub(crate) fn is_suppressed(&mut self, now: Duration, node: NodeId) -> bool {
+        self.decay(now);
         self.records.get(&node).is_some_and(|record| record.failures > self.allowed)
     }
 
-    /// One failure of each node is forgotten after each period.
-    fn forgive(&mut self, now: Duration) {
+    /// Decrements each node's failure count once per elapsed period.
+    fn decay(&mut self, now: Duration) {
         let period = self.forgive_after;
         self.records.retain(|_, record| {
             while record.failures > 0 && now.saturating_sub(record.since) >= period {
@@ -57,19 +56,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_that_flaps_is_kept_out_until_it_was_quiet_and_never_for_good() {
+    fn flapping_node_is_suppressed_for_bounded_time() {
         let minute = Duration::from_secs(60);
         let mut damping = Damping::new(2, minute);
         let node = NodeId(1);
         for _ in 0..2 {
-            damping.failed(Duration::ZERO, node);
+            damping.record_failure(Duration::ZERO, node);
         }
-        assert!(!damping.holds(Duration::ZERO, node));
+        assert!(!damping.is_suppressed(Duration::ZERO, node));
         for _ in 0..100 {
-            damping.failed(Duration::ZERO, node);
+            damping.record_failure(Duration::ZERO, node);
         }
-        assert!(damping.holds(minute * 2, node));
-        assert!(!damping.holds(minute * 3, node));
-        assert!(!damping.holds(minute * 9, node) && damping.records.is_empty());
+        assert!(damping.is_suppressed(minute * 2, node));
+        assert!(!damping.is_suppressed(minute * 3, node));
+        assert!(!damping.is_suppressed(minute * 9, node) && damping.records.is_empty());
     }
 }

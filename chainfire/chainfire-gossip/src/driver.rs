@@ -1,6 +1,7 @@
-//! Runs the core on real sockets: one UDP socket, one TCP listener on the same port, one task.
+//! Runs the gossip core in one task, with a UDP socket and a TCP listener on the same port.
 //!
-//! All queues are bounded. A datagram that the kernel does not take at once is dropped, as the network might have done.
+//! All queues are bounded. A datagram is dropped if sending it would block, since the protocol tolerates
+//! loss.
 
 mod handle;
 mod stream;
@@ -18,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::handle::{Handle, KeyError, Members, Stopped};
 use self::{
     handle::{Command, KeyChange},
-    stream::{Delivery, converse, dial},
+    stream::{Delivery, dial, serve_stream},
 };
 use crate::{
     config::ConfigError,
@@ -31,22 +32,22 @@ use crate::{
     outbox::{Outbox, Packet, Path},
 };
 
-/// Datagrams read before timers are looked at again.
+/// Maximum number of datagrams read before checking timers again.
 const BURST: usize = 64;
-/// Streams that others opened, and streams that we opened, at most each.
+/// Maximum number of TCP streams in each direction, inbound and outbound.
 const STREAMS_MAX: usize = 64;
-/// Packets from streams that wait for the core.
+/// Capacity of the queue of packets received over TCP.
 const DELIVERIES_MAX: usize = 64;
-/// Commands that wait.
+/// Capacity of the command queue.
 const COMMANDS_MAX: usize = 16;
-/// Events that wait for their reader.
+/// Capacity of the event queue.
 const EVENTS_MAX: usize = 1024;
-/// Gossip periods for which a node that leaves goes on telling so.
-const FAREWELL_PERIODS: u32 = 5;
-/// Ports tried when any will do: TCP may have a port that UDP has not.
-const PORTS_TRIED: usize = 16;
+/// Number of gossip periods for which a leaving node keeps announcing its departure.
+const LEAVE_PERIODS: u32 = 5;
+/// Attempts to bind an ephemeral port, which may be free for TCP but taken for UDP.
+const BIND_ATTEMPTS: usize = 16;
 
-/// The sockets of a node, bound before it is known as whom it speaks.
+/// A node's sockets. They are bound before the node's identity is known.
 #[derive(Debug)]
 pub struct Sockets {
     udp: UdpSocket,
@@ -54,19 +55,19 @@ pub struct Sockets {
 }
 
 impl Sockets {
-    /// Binds UDP and TCP to one port; port 0 is any that is free for both.
+    /// Binds UDP and TCP to the same port. Port 0 picks one that is free for both.
     ///
     /// # Errors
-    /// When the address cannot be bound.
+    /// If the address cannot be bound.
     pub async fn bind(listen: SocketAddr) -> io::Result<Self> {
-        let mut bound = Self::bind_both(listen).await;
-        for _ in 1..PORTS_TRIED {
-            if bound.is_ok() || listen.port() != 0 {
+        let mut result = Self::bind_both(listen).await;
+        for _ in 1..BIND_ATTEMPTS {
+            if result.is_ok() || listen.port() != 0 {
                 break;
             }
-            bound = Self::bind_both(listen).await;
+            result = Self::bind_both(listen).await;
         }
-        bound
+        result
     }
 
     async fn bind_both(listen: SocketAddr) -> io::Result<Self> {
@@ -75,29 +76,26 @@ impl Sockets {
         Ok(Self { udp, tcp })
     }
 
-    /// Where they listen.
-    ///
-    /// # Errors
-    /// When the system does not say.
+    /// Returns the local address.
     pub fn addr(&self) -> io::Result<SocketAddr> {
         self.udp.local_addr()
     }
 }
 
-/// A node that speaks; see [`run`](Node::run).
+/// A gossip node on real sockets. Start it with [`run`](Node::run).
 #[derive(Debug)]
 pub struct Node {
     core: Gossip,
     sockets: Sockets,
-    began: Instant,
+    started_at: Instant,
     out: Outbox,
     commands: mpsc::Receiver<Command>,
     deliveries: mpsc::Receiver<Delivery>,
-    /// For streams to deliver to.
-    deliver: mpsc::Sender<Delivery>,
+    /// Cloned into each TCP stream task.
+    delivery_tx: mpsc::Sender<Delivery>,
     accepted: JoinSet<()>,
     dialed: JoinSet<()>,
-    /// No stream can be accepted until the next timer.
+    /// Set after an accept error, to pause accepting until the next timer fires.
     accept_failed: bool,
     events: mpsc::Sender<Event>,
     members: watch::Sender<Members>,
@@ -107,13 +105,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node on `sockets`, what to tell it by, and where it tells what changed.
+    /// Creates a node on `sockets`. Also returns its control handle and a receiver of membership events.
     ///
-    /// A reader of events that falls behind by over 1,024 misses some; the members that [`Handle::members`] shows are
-    /// always the present ones.
+    /// Events are dropped if the receiver lags by more than 1,024. [`Handle::members`] is always current.
     ///
     /// # Errors
-    /// When the timings cannot work, or nobody could send to the identity's address.
+    /// If the timings are invalid or the identity's address cannot be advertised.
     pub fn new(
         sockets: Sockets,
         start: Start,
@@ -121,19 +118,19 @@ impl Node {
     ) -> Result<(Self, Handle, mpsc::Receiver<Event>), ConfigError> {
         let gossip_period = start.config.gossip_period;
         let core = Gossip::new(start, metrics.clone())?;
-        let (send_command, commands) = mpsc::channel(COMMANDS_MAX);
-        let (deliver, deliveries) = mpsc::channel(DELIVERIES_MAX);
-        let (events, read_events) = mpsc::channel(EVENTS_MAX);
-        let (members, read_members) = watch::channel(Members::default());
-        let (identity, read_identity) = watch::channel(*core.identity());
+        let (command_tx, commands) = mpsc::channel(COMMANDS_MAX);
+        let (delivery_tx, deliveries) = mpsc::channel(DELIVERIES_MAX);
+        let (events, event_rx) = mpsc::channel(EVENTS_MAX);
+        let (members, members_rx) = watch::channel(Members::default());
+        let (identity, identity_rx) = watch::channel(*core.identity());
         let node = Self {
             core,
             sockets,
-            began: Instant::now(),
+            started_at: Instant::now(),
             out: Outbox::default(),
             commands,
             deliveries,
-            deliver,
+            delivery_tx,
             accepted: JoinSet::new(),
             dialed: JoinSet::new(),
             accept_failed: false,
@@ -143,59 +140,60 @@ impl Node {
             gossip_period,
             metrics,
         };
-        Ok((node, Handle::new(send_command, read_members, read_identity), read_events))
+        Ok((node, Handle::new(command_tx, members_rx, identity_rx), event_rx))
     }
 
-    /// Speaks until `stopping` is cancelled, then says farewell.
+    /// Runs until `stopping` is cancelled, then leaves the cluster gracefully.
     ///
     /// # Errors
-    /// When the UDP socket fails.
+    /// If the UDP socket fails.
     pub async fn run(mut self, stopping: CancellationToken) -> io::Result<()> {
         self.core.begin(self.now(), &mut self.out);
         self.flush();
         while !stopping.is_cancelled() {
             tokio::select! {
                 () = stopping.cancelled() => break,
-                turn = self.turn() => turn?,
+                result = self.handle_next() => result?,
             }
         }
-        self.farewell().await
+        self.leave().await
     }
 
-    async fn farewell(&mut self) -> io::Result<()> {
+    async fn leave(&mut self) -> io::Result<()> {
         let now = self.now();
         self.core.leave(now, &mut self.out);
         self.flush();
-        let end = Instant::now() + self.gossip_period * FAREWELL_PERIODS;
-        while Instant::now() < end {
+        let deadline = Instant::now() + self.gossip_period * LEAVE_PERIODS;
+        while Instant::now() < deadline {
             tokio::select! {
-                () = tokio::time::sleep_until(end) => break,
-                turn = self.turn() => turn?,
+                () = tokio::time::sleep_until(deadline) => break,
+                result = self.handle_next() => result?,
             }
         }
         Ok(())
     }
 
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// Waits for one thing to happen and handles it. Nothing is lost when it is dropped while it waits.
-    async fn turn(&mut self) -> io::Result<()> {
-        let wake_at = self.core.wake_at().map_or_else(Instant::now, |at| self.began + at);
+    /// Waits for one packet, command or timer and handles it. Cancel-safe.
+    async fn handle_next(&mut self) -> io::Result<()> {
+        let wake_at = self.core.wake_at().map_or_else(Instant::now, |at| self.started_at + at);
         let may_accept = self.accepted.len() < STREAMS_MAX && !self.accept_failed;
         tokio::select! {
             readable = self.sockets.udp.readable() => {
                 readable?;
                 self.read_datagrams()?;
             }
-            Some(delivery) = self.deliveries.recv() => self.take(delivery),
-            Some(command) = self.commands.recv() => self.obey(command),
+            Some(delivery) = self.deliveries.recv() => self.handle_delivery(delivery),
+            Some(command) = self.commands.recv() => self.handle_command(command),
             accepted = self.sockets.tcp.accept(), if may_accept => self.accept(accepted),
             Some(_ended) = self.accepted.join_next() => {}
             Some(_ended) = self.dialed.join_next() => {}
             () = tokio::time::sleep_until(wake_at) => {
-                // What came in comes first: an answer that is here already is in time.
+                // Read queued datagrams first, so that an ack that has already arrived is not treated as
+                // late.
                 self.read_datagrams()?;
                 self.accept_failed = false;
                 self.core.wake(self.now(), &mut self.out);
@@ -220,16 +218,16 @@ impl Node {
         Ok(())
     }
 
-    fn take(&mut self, delivery: Delivery) {
+    fn handle_delivery(&mut self, delivery: Delivery) {
         self.core.receive(self.now(), &delivery.packet, Path::Stream, &mut self.out);
-        // The stream may have timed out meanwhile; its replies are then as lost as a datagram.
+        // If the stream has timed out, the replies are dropped like lost datagrams.
         let _timed_out = delivery.replies.send(std::mem::take(&mut self.out.replies));
     }
 
     fn accept(&mut self, accepted: io::Result<(TcpStream, SocketAddr)>) {
         match accepted {
             Ok((stream, _)) => {
-                self.accepted.spawn(converse(stream, None, self.deliver.clone()));
+                self.accepted.spawn(serve_stream(stream, None, self.delivery_tx.clone()));
             }
             Err(error) => {
                 tracing::warn!(%error, "a gossip stream cannot be accepted");
@@ -239,15 +237,15 @@ impl Node {
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         match command {
-            Command::SetMetadata(metadata, done) => {
+            Command::SetMetadata(metadata, reply_tx) => {
                 self.core.set_metadata(metadata);
-                answer(done, ());
+                reply(reply_tx, ());
             }
-            Command::ChangeKeys(change, done) => {
-                let changed = self.change_keys(change);
-                answer(done, changed);
+            Command::ChangeKeys(change, reply_tx) => {
+                let result = self.change_keys(change);
+                reply(reply_tx, result);
             }
         }
     }
@@ -255,7 +253,7 @@ impl Node {
     fn change_keys(&mut self, change: KeyChange) -> Result<Vec<KeyId>, KeyringError> {
         let keyring = self.core.keyring();
         match change {
-            KeyChange::Show => {}
+            KeyChange::List => {}
             KeyChange::Add(key) => keyring.add(key)?,
             KeyChange::Use(id) => keyring.use_key(id)?,
             KeyChange::Remove(id) => keyring.remove(id)?,
@@ -263,7 +261,7 @@ impl Node {
         Ok(keyring.ids())
     }
 
-    /// Does what the core wants.
+    /// Sends the packets and publishes the events in the outbox.
     fn flush(&mut self) {
         for packet in std::mem::take(&mut self.out.packets) {
             self.send(&packet);
@@ -275,10 +273,10 @@ impl Node {
         if !events.is_empty() {
             self.members.send_replace(Arc::new(self.core.members().cloned().collect()));
         }
-        events.into_iter().for_each(|event| self.tell(event));
-        self.identity.send_if_modified(|known| {
-            let now = *self.core.identity();
-            std::mem::replace(known, now) != now
+        events.into_iter().for_each(|event| self.emit_event(event));
+        self.identity.send_if_modified(|published| {
+            let current = *self.core.identity();
+            std::mem::replace(published, current) != current
         });
     }
 
@@ -291,13 +289,13 @@ impl Node {
 
     fn dial(&mut self, packet: Packet) {
         if self.dialed.len() < STREAMS_MAX {
-            self.dialed.spawn(dial(packet, self.deliver.clone()));
+            self.dialed.spawn(dial(packet, self.delivery_tx.clone()));
         } else {
             self.metrics.dropped.inc();
         }
     }
 
-    fn tell(&self, event: Event) {
+    fn emit_event(&self, event: Event) {
         if let Err(mpsc::error::TrySendError::Full(event)) = self.events.try_send(event) {
             self.metrics.dropped.inc();
             tracing::warn!(?event, "gossip events are not consumed fast enough");
@@ -305,7 +303,7 @@ impl Node {
     }
 }
 
-/// Whoever asked may have stopped waiting.
-fn answer<T>(to: oneshot::Sender<T>, with: T) {
-    let _gone = to.send(with);
+/// Ignores a closed channel: the caller may have stopped waiting.
+fn reply<T>(reply_tx: oneshot::Sender<T>, value: T) {
+    let _gone = reply_tx.send(value);
 }

@@ -1,28 +1,29 @@
-//! Membership events as this node sees them. Gossip can be wrong: act on a member's failure only once it is confirmed.
+//! Membership events as this node sees them. Gossip can be wrong: act on a member's failure only once it is
+//! confirmed.
 
 use crate::identity::{Identity, NodeId};
 
-/// A change of who is there.
+/// A membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A node that was not known.
+    /// A previously unknown node joined.
     Joined(Identity),
-    /// Somebody could not reach it. It still counts as there.
+    /// A member could not reach the node. It still counts as active.
     Suspected(NodeId),
-    /// It was suspected, and answered.
+    /// The node refuted a suspicion.
     Refuted(NodeId),
-    /// It is thought to have failed: a hint, to be confirmed over another way.
+    /// Gossip declared the node failed. This is only a hint and must be confirmed over another path.
     FailedHint(NodeId),
-    /// It had failed or left, or was started anew before anybody noticed.
+    /// The node is back after failing or leaving, or restarted before its failure was detected.
     Returned(Identity),
-    /// It said farewell.
+    /// The node left gracefully.
     Left(NodeId),
-    /// What it says about itself is new.
+    /// The node's metadata changed.
     MetadataChanged(NodeId),
 }
 
 impl Event {
-    /// Whom it is about.
+    /// The node that the event is about.
     pub fn node(&self) -> NodeId {
         match self {
             Self::Joined(identity) | Self::Returned(identity) => identity.node,

@@ -1,4 +1,5 @@
-//! The plaintext frame of a sealed packet: sender, anti-replay cookies, a SWIM or control message, and piggybacked metadata.
+//! The plaintext frame of a sealed packet: sender, anti-replay cookies, a SWIM or control message, and
+//! piggybacked metadata.
 
 use std::net::SocketAddr;
 
@@ -11,63 +12,63 @@ use crate::{
     wire::{Malformed, Reader, put_addr},
 };
 
-/// Bytes of a packet, at most: what passes an Ethernet with a tunnel in it unfragmented.
+/// Maximum packet size. Fits an Ethernet MTU with tunnel overhead, without fragmentation.
 pub const PACKET_BYTES_MAX: usize = 1400;
-/// What stands before the sealed part: the format, the key's name, the nonce.
+/// Size of the unencrypted header: format version, key ID and nonce.
 pub(crate) const HEAD_BYTES: usize = 1 + 4 + NONCE_BYTES;
-/// What a frame takes beside SWIM's bytes and records, at most (a sender with an IPv6 address).
+/// Maximum frame overhead besides the SWIM payload and records (for an IPv6 sender).
 const FRAME_BYTES: usize = 19 + 8 + 8 + 4 + 1 + 2;
-/// SWIM's bytes in a packet, at most.
+/// Maximum size of the SWIM payload.
 pub(crate) const SWIM_BYTES_MAX: usize = PACKET_BYTES_MAX - HEAD_BYTES - TAG_BYTES - FRAME_BYTES;
-/// A record without its metadata.
+/// Size of a record, excluding its metadata.
 const RECORD_BYTES: usize = 8 + 8 + 4 + 2;
 
-/// Orders what a node has said about itself: by its life, then by how often it changed its mind in it.
+/// Orders a node's metadata updates: by generation, then by version within the generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Stamp {
+pub(crate) struct MetadataVersion {
     pub(crate) generation: u64,
     pub(crate) version: u32,
 }
 
-/// A node's metadata on its way.
+/// A node's versioned metadata, as piggybacked on packets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) node: NodeId,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: MetadataVersion,
     pub(crate) metadata: Metadata,
 }
 
-/// What every frame begins with.
+/// The fields at the start of every frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Preamble {
     /// The sender.
     pub(crate) from: SocketAddr,
-    /// The receiver proves that it lives by sending this back.
+    /// The sender's anti-replay cookie. The receiver echoes it to prove that its packets are fresh.
     pub(crate) offer: u64,
-    /// What the receiver had offered; 0 when the sender knows of nothing.
+    /// The receiver's last known cookie, or 0 if the sender has none.
     pub(crate) echo: u64,
     /// Version of the sender's own metadata.
     pub(crate) version: u32,
 }
 
-/// What a frame is for.
+/// The message in a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Body<'a> {
-    /// "Say that again with this offer's echo": the sender could not tell the packet from a replay.
+    /// Asks the receiver to resend with the offered cookie, because its packet could have been a replay.
     Challenge,
-    /// "I know a later life of you."
+    /// Reports that the sender knows this later generation of the receiver.
     Outdated(u64),
-    /// "Tell me about yourself."
-    AskMetadata,
-    /// Nothing but records.
+    /// Requests the receiver's metadata.
+    MetadataRequest,
+    /// The frame carries only metadata records.
     Records,
-    /// "You did not answer me, in this life and incarnation of yours. Do you live?"
-    Doubt { generation: u64, incarnation: u16 },
-    /// For the SWIM machine.
+    /// Notifies the receiver that it is suspected in this generation and incarnation, so that it can refute.
+    Suspicion { generation: u64, incarnation: u16 },
+    /// A SWIM message for foca.
     Swim(&'a [u8]),
 }
 
-/// A frame as it was read.
+/// A decoded frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame<'a> {
     pub(crate) preamble: Preamble,
@@ -87,7 +88,7 @@ impl Record {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let node = NodeId(reader.u64()?);
-        let stamp = Stamp { generation: reader.u64()?, version: reader.u32()? };
+        let stamp = MetadataVersion { generation: reader.u64()?, version: reader.u32()? };
         let length = usize::from(reader.u16()?);
         if length > METADATA_BYTES_MAX {
             return Err(Malformed);
@@ -118,9 +119,9 @@ impl<'a> Body<'a> {
                 out.put_u8(1);
                 out.put_u64(*generation);
             }
-            Self::AskMetadata => out.put_u8(2),
+            Self::MetadataRequest => out.put_u8(2),
             Self::Records => out.put_u8(3),
-            Self::Doubt { generation, incarnation } => {
+            Self::Suspicion { generation, incarnation } => {
                 out.put_u8(5);
                 out.put_u64(*generation);
                 out.put_u16(*incarnation);
@@ -137,27 +138,27 @@ impl<'a> Body<'a> {
         match reader.u8()? {
             0 => Ok(Self::Challenge),
             1 => Ok(Self::Outdated(reader.u64()?)),
-            2 => Ok(Self::AskMetadata),
+            2 => Ok(Self::MetadataRequest),
             3 => Ok(Self::Records),
             4 => {
                 let length = usize::from(reader.u16()?);
                 reader.take(length).map(Self::Swim)
             }
-            5 => Ok(Self::Doubt { generation: reader.u64()?, incarnation: reader.u16()? }),
+            5 => Ok(Self::Suspicion { generation: reader.u64()?, incarnation: reader.u16()? }),
             _ => Err(Malformed),
         }
     }
 }
 
-/// Writes a frame behind what `out` holds already; `records` are such as [`Record::put`] wrote.
+/// Appends a frame to `out`. `records` must be encoded with [`Record::put`].
 pub(crate) fn put(out: &mut Vec<u8>, preamble: &Preamble, body: Body<'_>, records: &[u8]) {
     preamble.put(out);
     body.put(out);
     out.put_slice(records);
 }
 
-/// Bytes that records may take beside `body`.
-pub(crate) fn room_beside(body: &Body<'_>) -> usize {
+/// Bytes left for records in a packet that carries `body`.
+pub(crate) fn record_capacity(body: &Body<'_>) -> usize {
     match body {
         Body::Swim(bytes) => SWIM_BYTES_MAX.saturating_sub(bytes.len()),
         _ => SWIM_BYTES_MAX - 10,
@@ -186,25 +187,26 @@ mod tests {
         match kind {
             0 => Body::Challenge,
             1 => Body::Outdated(generation),
-            2 => Body::AskMetadata,
+            2 => Body::MetadataRequest,
             3 => Body::Records,
-            4 => Body::Doubt { generation, incarnation: 7 },
+            4 => Body::Suspicion { generation, incarnation: 7 },
             _ => Body::Swim(swim),
         }
     }
 
     proptest! {
         #[test]
-        fn frame_is_read_as_it_was_written(
+        fn frame_round_trips(
             (ip, port, offer, echo) in any::<(std::net::IpAddr, u16, u64, u64)>(),
             kind in 0..6_u8, generation: u64, swim in vec(any::<u8>(), 0..SWIM_BYTES_MAX), nodes in vec(any::<u64>(), 0..4),
         ) {
             let preamble = Preamble { from: (ip, port).into(), offer, echo, version: 3 };
             let metadata = Metadata::new("n", "z", vec![], vec!["flaredb".to_owned()]).unwrap();
-            let stamp = Stamp { generation, version: 1 };
+            let stamp = MetadataVersion { generation, version: 1 };
             let records = nodes.into_iter().map(|node| Record { node: NodeId(node), stamp, metadata: metadata.clone() });
             let records = records.collect::<Vec<_>>();
-            let (mut bytes, mut written) = (Vec::new(), Vec::new());
+            let mut bytes = Vec::new();
+            let mut written = Vec::new();
             records.iter().for_each(|record| record.put(&mut written));
             let body = body(kind, generation, &swim);
             put(&mut bytes, &preamble, body, &written);
@@ -212,7 +214,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_a_frame_or_malformed(bytes in vec(any::<u8>(), 0..PACKET_BYTES_MAX)) {
+        fn decoding_arbitrary_bytes_does_not_panic(bytes in vec(any::<u8>(), 0..PACKET_BYTES_MAX)) {
             let _frame = read(&bytes);
         }
     }

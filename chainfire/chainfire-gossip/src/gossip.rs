@@ -1,7 +1,8 @@
-//! The core: SWIM by foca, and around it what foca leaves to others. No clock, no socket, no randomness of its own.
+//! The sans-I/O gossip core: foca's SWIM plus the features that foca leaves to its user. It has no clock,
+//! socket or randomness of its own.
 //!
-//! Whoever runs it hands in packets and the time, does what stands in the [`Outbox`], and calls
-//! [`wake`](Gossip::wake) at [`wake_at`](Gossip::wake_at). The server and the simulation run this very code.
+//! The caller passes in packets and the current time, drains the [`Outbox`], and calls [`wake`](Gossip::wake)
+//! at [`wake_at`](Gossip::wake_at). The server and the simulation run the same code.
 
 mod alarms;
 mod effects;
@@ -21,7 +22,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use crate::{
     codec::Codec,
     config::{Config, ConfigError, check_address},
-    frame::{Body, Record, Stamp, room_beside},
+    frame::{Body, MetadataVersion, Record, record_capacity},
     health::LocalHealth,
     identity::{Identity, NodeId},
     keyring::Keyring,
@@ -36,39 +37,39 @@ use crate::{
 
 use alarms::Alarm;
 
-/// Seeds at most: as many are announced to at once.
+/// Maximum number of seeds. A joining node announces itself to all of them at once.
 const SEEDS_MAX: usize = 16;
 
-/// What a node is started with.
+/// The parameters for starting a node.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Timings.
+    /// Protocol timings.
     pub config: Config,
-    /// This life of this node.
+    /// The node's ID, address and generation.
     pub identity: Identity,
-    /// What it says about itself.
+    /// The metadata that the node advertises.
     pub metadata: Metadata,
-    /// Where others are likely to be found; its own address among them is passed over, and so are all beyond 16.
+    /// Addresses to join through. The node's own address and any beyond the first 16 are ignored.
     pub seeds: Vec<SocketAddr>,
     /// The cluster's keys.
     pub keyring: Keyring,
-    /// Random bytes that nobody can guess and no other start was given.
+    /// The RNG seed. Must be unpredictable and never reused.
     pub entropy: [u8; 32],
 }
 
-/// A probe under way.
+/// An in-flight probe.
 #[derive(Debug)]
 struct Probe {
     target: Identity,
     number: u8,
     sent_at: Duration,
-    answered: bool,
-    /// Something was heard of anybody since it began.
-    heard: bool,
+    acked: bool,
+    /// Whether a packet from any node has arrived since the probe was sent.
+    received_any: bool,
     ping: bytes::Bytes,
 }
 
-/// One node's gossip.
+/// The gossip state machine of one node.
 pub struct Gossip {
     config: Config,
     swim: Foca<Identity, Codec, StdRng, NoCustomBroadcast>,
@@ -78,17 +79,17 @@ pub struct Gossip {
     health: LocalHealth,
     roster: Roster,
     rumors: Rumors,
-    own: Record,
+    own_record: Record,
     seeds: Vec<SocketAddr>,
     seeded_at: Duration,
-    outlived_at: Option<Duration>,
+    generation_bumped_at: Option<Duration>,
     probe: Option<Probe>,
-    /// Whom we suspected ourselves. They are told so directly until they refute it.
-    doubted: BTreeSet<Identity>,
-    /// Since when each member, in each of its incarnations, is suspected by anybody.
+    /// Members that failed this node's probes. They are notified directly until they refute the suspicion.
+    own_suspects: BTreeSet<Identity>,
+    /// When each (member, incarnation) was first seen as suspected, by any node.
     suspected_since: BTreeMap<(Identity, u16), Duration>,
     incarnation: u16,
-    /// The size of the cluster that foca is set for, as a power of two.
+    /// log2 of the cluster size that foca is configured for.
     scale: u32,
     leaving: bool,
     scratch: Vec<u8>,
@@ -106,10 +107,10 @@ impl std::fmt::Debug for Gossip {
 }
 
 impl Gossip {
-    /// A node that has not begun; see [`begin`](Gossip::begin).
+    /// Creates a node. Start it with [`begin`](Gossip::begin).
     ///
     /// # Errors
-    /// When the timings cannot work, or nobody could send to the identity's address.
+    /// If the timings are invalid or the identity's address cannot be advertised.
     pub fn new(start: Start, metrics: Metrics) -> Result<Self, ConfigError> {
         start.config.check()?;
         check_address(&start.identity)?;
@@ -117,8 +118,8 @@ impl Gossip {
         seeds.retain(|seed| *seed != identity.addr);
         seeds.truncate(SEEDS_MAX);
         let mut rng = StdRng::from_seed(entropy);
-        let swim = Foca::new(identity, config.swim(1), StdRng::from_seed(rng.random()), Codec);
-        let stamp = Stamp { generation: identity.generation, version: 0 };
+        let swim = Foca::new(identity, config.foca_config(1), StdRng::from_seed(rng.random()), Codec);
+        let stamp = MetadataVersion { generation: identity.generation, version: 0 };
         Ok(Self {
             swim,
             effects: AccumulatingRuntime::new(),
@@ -127,12 +128,12 @@ impl Gossip {
             health: LocalHealth::default(),
             roster: Roster::new(identity.node),
             rumors: Rumors::default(),
-            own: Record { node: identity.node, stamp, metadata },
+            own_record: Record { node: identity.node, stamp, metadata },
             seeds,
             seeded_at: Duration::ZERO,
-            outlived_at: None,
+            generation_bumped_at: None,
             probe: None,
-            doubted: BTreeSet::new(),
+            own_suspects: BTreeSet::new(),
             suspected_since: BTreeMap::new(),
             incarnation: 0,
             scale: 0,
@@ -144,74 +145,75 @@ impl Gossip {
         })
     }
 
-    /// Begins to look for others.
+    /// Starts the timers and begins joining the cluster.
     pub fn begin(&mut self, now: Duration, out: &mut Outbox) {
-        self.tell_own();
+        self.broadcast_own_metadata();
         self.timers.schedule(now, self.config.gossip_period, Alarm::Tick);
         self.join(now, out);
     }
 
-    /// Who this node is at present.
+    /// This node's current identity.
     pub fn identity(&self) -> &Identity {
         self.swim.identity()
     }
 
-    /// All nodes that are known, but this one.
+    /// All known nodes except this one.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.roster.members()
     }
 
-    /// One of them.
+    /// Looks up a member by ID.
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         self.roster.get(node)
     }
 
-    /// The cluster's keys, to look at and to change.
+    /// Mutable access to the cluster's keys.
     pub fn keyring(&mut self) -> &mut Keyring {
         &mut self.link.keyring
     }
 
-    /// Changes what this node says about itself, and tells it.
+    /// Replaces this node's metadata and broadcasts it.
     pub fn set_metadata(&mut self, metadata: Metadata) {
-        if self.own.metadata != metadata {
-            self.own.metadata = metadata;
-            self.tell_own();
+        if self.own_record.metadata != metadata {
+            self.own_record.metadata = metadata;
+            self.broadcast_own_metadata();
         }
     }
 
-    /// Says farewell. Call it once, go on running the core for a few gossip periods so that it is heard, then stop.
+    /// Leaves the cluster gracefully. Keep running the core for a few gossip periods afterwards, so that the
+    /// announcement spreads.
     pub fn leave(&mut self, now: Duration, out: &mut Outbox) {
         if std::mem::replace(&mut self.leaving, true) {
             return;
         }
-        let farewell = Identity { leaving: true, ..*self.identity() };
-        let changed = self.swim.change_identity(farewell, &mut self.effects);
-        self.settle(now, changed, None, out);
-        let left = self.swim.leave_cluster(&mut self.effects);
-        self.settle(now, left, None, out);
+        let leaving_identity = Identity { leaving: true, ..*self.identity() };
+        let change_result = self.swim.change_identity(leaving_identity, &mut self.effects);
+        self.apply_effects(now, change_result, None, out);
+        let leave_result = self.swim.leave_cluster(&mut self.effects);
+        self.apply_effects(now, leave_result, None, out);
     }
 
-    /// Makes what this node says about itself news.
-    fn tell_own(&mut self) {
-        self.own.stamp.generation = self.identity().generation;
-        self.own.stamp.version += 1;
-        self.link.version = self.own.stamp.version;
-        self.rumors.add(&self.own, self.transmissions());
+    /// Increments this node's metadata version and queues the record for broadcast.
+    fn broadcast_own_metadata(&mut self) {
+        self.own_record.stamp.generation = self.identity().generation;
+        self.own_record.stamp.version += 1;
+        self.link.version = self.own_record.stamp.version;
+        self.rumors.add(&self.own_record, self.transmissions());
     }
 
-    /// How often a piece of news is told.
+    /// How many times each update is retransmitted.
     fn transmissions(&self) -> u32 {
         self.scale + 8
     }
 
-    /// Sends a word of our own, with as much metadata as there is room for.
+    /// Sends `body`, piggybacking as many metadata records as fit.
     fn send(&mut self, now: Duration, to: SocketAddr, path: Path, body: Body<'_>, out: &mut Outbox) {
-        let records = self.rumors.take(room_beside(&body));
+        let records = self.rumors.take(record_capacity(&body));
         let sealed = self.link.seal(now, to, body, &records);
-        self.post(to, path, sealed, out);
+        self.enqueue(to, path, sealed, out);
     }
 
-    fn post(&mut self, to: SocketAddr, path: Path, sealed: Option<Vec<u8>>, out: &mut Outbox) {
+    fn enqueue(&mut self, to: SocketAddr, path: Path, sealed: Option<Vec<u8>>, out: &mut Outbox) {
         let Some(bytes) = sealed else { return };
         self.metrics.sent.inc();
         self.metrics.sent_bytes.inc_by(u64::try_from(bytes.len()).unwrap_or_default());
@@ -221,11 +223,11 @@ impl Gossip {
         }
     }
 
-    /// Counts what foca refused. It says so for packets that are late or contradict each other, and goes on.
-    fn check(&self, outcome: Result<(), foca::Error>) {
+    /// Counts and logs a foca error. These are caused by late or conflicting packets and are not fatal.
+    fn record_swim_error(&self, outcome: Result<(), foca::Error>) {
         if let Err(error) = outcome {
             self.metrics.swim_errors.inc();
-            tracing::debug!(node = %self.own.node, %error, "SWIM refused");
+            tracing::debug!(node = %self.own_record.node, %error, "SWIM refused");
         }
     }
 }

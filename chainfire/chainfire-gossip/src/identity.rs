@@ -1,11 +1,11 @@
-//! Member identity: node, address and incarnation.
+//! Member identity: node ID, address and generation.
 //!
-//! SWIM cannot take back that an identity is down. So each life of a node has a generation that is higher than that of
-//! the life before; a node that was declared down while it lived goes on as its next generation.
+//! In SWIM an identity that is down stays down. A node therefore uses a higher generation on each start, and
+//! moves to the next generation if it is wrongly declared down.
 
 use std::{fmt, net::SocketAddr};
 
-/// A node of the cluster, for as long as it is the same node: over restarts and changes of address.
+/// A node's ID, stable across restarts and address changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
@@ -15,27 +15,27 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// One life of a node.
+/// One generation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Identity {
-    /// The node.
+    /// The node's ID.
     pub node: NodeId,
-    /// Where it receives gossip, by UDP and TCP.
+    /// The UDP and TCP gossip address.
     pub addr: SocketAddr,
-    /// Rises with each start of the node. Milliseconds since 1970 do: should the clock have gone back, a peer tells the
-    /// node, and it goes on above the generation that the peer knows.
+    /// Increases with each start of the node. Unix time in milliseconds works: if the clock went backwards, a
+    /// peer reports the generation it knows and the node moves past it.
     pub generation: u64,
-    /// It said farewell. Its end is then no failure.
+    /// Whether the node is leaving gracefully, so that going down is not a failure.
     pub leaving: bool,
 }
 
 impl Identity {
-    /// A node that starts.
+    /// Creates the identity of a starting node.
     pub fn new(node: NodeId, addr: SocketAddr, generation: u64) -> Self {
         Self { node, addr, generation, leaving: false }
     }
 
-    /// Whoever lives at `addr`; good to announce oneself to, and for nothing else.
+    /// A placeholder for the node at `addr`. Only valid as the target of an announcement.
     pub(crate) fn unknown(addr: SocketAddr) -> Self {
         Self::new(NodeId(0), addr, 0)
     }
@@ -69,12 +69,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn next_life_wins_over_the_one_before_and_a_farewell_over_both() {
+    fn newer_generation_and_leaving_win_address_conflicts() {
         let first = Identity::new(NodeId(1), "10.0.0.1:1".parse().unwrap(), 7);
         let next = first.renew().unwrap();
         assert!(next.win_addr_conflict(&first) && !first.win_addr_conflict(&next));
-        let farewell = Identity { leaving: true, ..next };
-        assert!(farewell.win_addr_conflict(&next));
-        assert_eq!(farewell.renew(), None, "who left does not come back by itself");
+        let leaving_identity = Identity { leaving: true, ..next };
+        assert!(leaving_identity.win_addr_conflict(&next));
+        assert_eq!(leaving_identity.renew(), None, "a node that left must not rejoin automatically");
     }
 }

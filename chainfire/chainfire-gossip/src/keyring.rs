@@ -1,21 +1,23 @@
-//! The keys that make a packet one of ours.
+//! The shared keys that encrypt and authenticate gossip packets.
 //!
-//! One key seals, every key opens. So a key is changed without a moment of deafness in three rounds over all nodes: add
-//! the new one everywhere, use it everywhere, remove the old one everywhere.
+//! The primary key encrypts, and any key in the ring can decrypt. A key can therefore be rotated without
+//! downtime in three steps, each completed on all nodes: add the new key, make it primary, remove the old
+//! key.
 
 use std::fmt;
 
 use chacha20poly1305::{KeyInit as _, Tag, XChaCha20Poly1305, XNonce, aead::AeadInOut as _};
 use sha2::{Digest as _, Sha256};
 
-/// Keys that a ring holds, at most: the one in use, the one to come, and one that is not yet removed everywhere.
+/// Maximum number of keys in a ring: the primary key, the next one, and an old one that is still being
+/// removed.
 pub const KEYS_MAX: usize = 3;
-/// Bytes of a nonce: 16 of the sender's session, 8 that count its packets.
+/// Nonce size: a 16-byte session ID and an 8-byte packet counter.
 pub(crate) const NONCE_BYTES: usize = 24;
-/// Bytes by which a packet is longer than what is in it because of its seal.
+/// Size of the authentication tag.
 pub(crate) const TAG_BYTES: usize = 16;
 
-/// Names a key without telling it: the first bytes of its hash.
+/// Identifies a key without revealing it: the first bytes of its hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyId(pub(crate) [u8; 4]);
 
@@ -47,7 +49,7 @@ impl Key {
         Self { id: KeyId(id), cipher: XChaCha20Poly1305::new(&bytes.into()) }
     }
 
-    /// Its name.
+    /// The key's ID.
     pub fn id(&self) -> KeyId {
         self.id
     }
@@ -59,16 +61,16 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Why a ring stays as it is.
+/// An error from changing a keyring. The keyring is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyringError {
-    /// There is no place for another key.
+    /// The keyring already holds [`KEYS_MAX`] keys.
     #[error("the ring holds {KEYS_MAX} keys already; remove one first")]
     Full,
-    /// There is no such key; add it first.
+    /// The key is not in the keyring.
     #[error("the ring has no key {0}")]
     Unknown(KeyId),
-    /// The key seals; use another one first.
+    /// The primary key cannot be removed.
     #[error("key {0} is in use; use another one before it is removed")]
     InUse(KeyId),
 }
@@ -76,25 +78,25 @@ pub enum KeyringError {
 /// The keys of a node.
 #[derive(Clone, Debug)]
 pub struct Keyring {
-    sealing: Key,
+    primary: Key,
     others: Vec<Key>,
 }
 
 impl Keyring {
-    /// A ring that seals with `key`.
+    /// Creates a keyring with `key` as its primary key.
     pub fn new(key: Key) -> Self {
-        Self { sealing: key, others: Vec::new() }
+        Self { primary: key, others: Vec::new() }
     }
 
-    /// The keys' names; the one that seals comes first.
+    /// Returns the key IDs, starting with the primary key.
     pub fn ids(&self) -> Vec<KeyId> {
         self.all().map(Key::id).collect()
     }
 
-    /// From now on opens what was sealed with `key` as well. A key that is there already changes nothing.
+    /// Adds a key for decryption. Does nothing if the key is already present.
     ///
     /// # Errors
-    /// When the ring is full.
+    /// If the keyring is full.
     pub fn add(&mut self, key: Key) -> Result<(), KeyringError> {
         if self.find(key.id).is_some() {
             return Ok(());
@@ -106,45 +108,46 @@ impl Keyring {
         Ok(())
     }
 
-    /// From now on seals with this key. Using the key in use changes nothing.
+    /// Makes a key the primary key. Does nothing if it already is.
     ///
     /// # Errors
-    /// When the ring has no such key.
+    /// If the key is not in the keyring.
     pub fn use_key(&mut self, id: KeyId) -> Result<(), KeyringError> {
-        if self.sealing.id == id {
+        if self.primary.id == id {
             return Ok(());
         }
         let other = self.others.iter_mut().find(|key| key.id == id).ok_or(KeyringError::Unknown(id))?;
-        std::mem::swap(&mut self.sealing, other);
+        std::mem::swap(&mut self.primary, other);
         Ok(())
     }
 
-    /// From now on refuses what was sealed with this key.
+    /// Removes a key. Packets encrypted with it are then rejected.
     ///
     /// # Errors
-    /// When the ring has no such key, or seals with it.
+    /// If the key is primary or not in the keyring.
     pub fn remove(&mut self, id: KeyId) -> Result<(), KeyringError> {
-        if self.sealing.id == id {
+        if self.primary.id == id {
             return Err(KeyringError::InUse(id));
         }
-        let place = self.others.iter().position(|key| key.id == id).ok_or(KeyringError::Unknown(id))?;
-        self.others.remove(place);
+        let index = self.others.iter().position(|key| key.id == id).ok_or(KeyringError::Unknown(id))?;
+        self.others.remove(index);
         Ok(())
     }
 
     fn all(&self) -> impl Iterator<Item = &Key> {
-        std::iter::once(&self.sealing).chain(&self.others)
+        std::iter::once(&self.primary).chain(&self.others)
     }
 
     fn find(&self, id: KeyId) -> Option<&Key> {
         self.all().find(|key| key.id == id)
     }
 
-    pub(crate) fn sealing(&self) -> KeyId {
-        self.sealing.id
+    pub(crate) fn primary_id(&self) -> KeyId {
+        self.primary.id
     }
 
-    /// Encrypts `text` in place and returns its tag; `None` only for a text longer than the cipher can take (256 GiB).
+    /// Encrypts `text` in place and returns its tag; `None` only for a text longer than the cipher can take
+    /// (256 GiB).
     pub(crate) fn seal(
         &self,
         nonce: &[u8; NONCE_BYTES],
@@ -152,10 +155,10 @@ impl Keyring {
         text: &mut [u8],
     ) -> Option<[u8; TAG_BYTES]> {
         let nonce = XNonce::from(*nonce);
-        self.sealing.cipher.encrypt_inout_detached(&nonce, head, text.into()).ok().map(Into::into)
+        self.primary.cipher.encrypt_inout_detached(&nonce, head, text.into()).ok().map(Into::into)
     }
 
-    /// Decrypts `text` in place, if it was sealed with a key of the ring.
+    /// Decrypts `text` in place. Returns false if the key is unknown or authentication fails.
     pub(crate) fn open(
         &self,
         id: KeyId,
@@ -164,7 +167,8 @@ impl Keyring {
         text: &mut [u8],
         tag: [u8; TAG_BYTES],
     ) -> bool {
-        let (nonce, tag) = (XNonce::from(*nonce), Tag::from(tag));
+        let nonce = XNonce::from(*nonce);
+        let tag = Tag::from(tag);
         self.find(id)
             .is_some_and(|key| key.cipher.decrypt_inout_detached(&nonce, head, text.into(), &tag).is_ok())
     }
@@ -178,32 +182,34 @@ mod tests {
         Key::new([byte; 32])
     }
 
-    fn opens(to: &Keyring, from: &Keyring) -> bool {
-        let (nonce, mut text) = ([7; NONCE_BYTES], *b"hello");
+    fn can_decrypt(to: &Keyring, from: &Keyring) -> bool {
+        let nonce = [7; NONCE_BYTES];
+        let mut text = *b"hello";
         let tag = from.seal(&nonce, b"head", &mut text).unwrap();
-        let opened = to.open(from.sealing(), &nonce, b"head", &mut text, tag);
+        let opened = to.open(from.primary_id(), &nonce, b"head", &mut text, tag);
         assert_eq!(opened, text == *b"hello");
         opened
     }
 
     #[test]
-    fn change_of_keys_in_three_rounds_leaves_no_two_nodes_deaf() {
-        let (old, new) = (key(1), key(2));
+    fn nodes_can_communicate_throughout_key_rotation() {
+        let old = key(1);
+        let new = key(2);
         let mut rings = [Keyring::new(old.clone()), Keyring::new(old.clone())];
         let mut step = |change: &dyn Fn(&mut Keyring) -> Result<(), KeyringError>| {
-            for at in 0..2 {
-                change(&mut rings[at]).unwrap();
-                assert!(opens(&rings[0], &rings[1]) && opens(&rings[1], &rings[0]));
+            for index in 0..2 {
+                change(&mut rings[index]).unwrap();
+                assert!(can_decrypt(&rings[0], &rings[1]) && can_decrypt(&rings[1], &rings[0]));
             }
         };
         step(&|ring| ring.add(new.clone()));
         step(&|ring| ring.use_key(new.id()));
         step(&|ring| ring.remove(old.id()));
-        assert!(!opens(&rings[0], &Keyring::new(old)));
+        assert!(!can_decrypt(&rings[0], &Keyring::new(old)));
     }
 
     #[test]
-    fn ring_never_loses_the_key_it_seals_with_and_never_grows_beyond_its_bound() {
+    fn keyring_protects_primary_key_and_limits_size() {
         let mut ring = Keyring::new(key(1));
         assert_eq!(ring.remove(key(1).id()), Err(KeyringError::InUse(key(1).id())));
         assert_eq!(ring.use_key(key(2).id()), Err(KeyringError::Unknown(key(2).id())));
@@ -215,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn key_shows_its_name_and_never_itself() {
+    fn debug_output_shows_only_key_id() {
         assert_eq!(format!("{:?}", key(1)), format!("Key({})", key(1).id()));
     }
 }

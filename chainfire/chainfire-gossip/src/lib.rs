@@ -1,15 +1,15 @@
 //! Cluster membership by gossip: a pure core, and a driver that runs it.
 //!
-//! [`Gossip`] is SWIM (Das, Gupta, Motivala 2002) on the `foca` crate, with what foca leaves to its user: joining that
-//! is tried again, Lifeguard's local health, a probe over TCP when UDP does not answer, metadata, sealed packets that
-//! cannot be replayed, and lives of a node that survive a restart with a wrong clock. It has no clock, no socket and no
-//! randomness of its own: the server's driver ([`Node`]) and the simulation in the tests run the same code.
+//! [`Gossip`] implements SWIM (Das, Gupta, Motivala 2002) on the `foca` crate. It adds join retries,
+//! Lifeguard's local health, a TCP fallback probe, node metadata, encrypted packets with replay protection,
+//! and node generations that keep increasing after a restart with a wrong clock. It has no clock, socket or
+//! randomness of its own, so the server's driver ([`Node`]) and the test simulation run the same code.
 //!
-//! What gossip says about the end of a node is hearsay, a *hint*. A [`FailureConfirmer`], run by whoever may write the registry,
-//! turns hints into verdicts: it has the node asked over a second way, and never takes more than a share of a service
-//! away ([`exhausted`]).
+//! A failure reported by gossip is only a *hint*. A [`FailureConfirmer`], run by the node that writes the
+//! registry, turns hints into *verdicts*: it has the node probed over a second path, and limits the share of
+//! a service that can be marked down ([`exhausted`]).
 //!
-//! What it refuses to do: decide who votes in Raft, mark anybody down by itself, speak without a key.
+//! Gossip never decides Raft membership, marks a node down on its own, or sends unencrypted packets.
 //!
 //! ```
 //! use std::time::Duration;
@@ -29,20 +29,20 @@
 //! };
 //! let mut nodes = [Gossip::new(start(1, 2)?, Metrics::default())?, Gossip::new(start(2, 1)?, Metrics::default())?];
 //!
-//! // A network that loses nothing, between two nodes, for one second.
+//! // Simulate a lossless network between the two nodes for one second.
 //! let mut now = Duration::ZERO;
 //! let mut out = Outbox::default();
 //! nodes[0].begin(now, &mut out);
 //! nodes[1].begin(now, &mut out);
 //! while now < Duration::from_secs(1) {
 //!     for packet in std::mem::take(&mut out.packets) {
-//!         let to = nodes.iter_mut().find(|node| node.identity().addr == packet.to).ok_or("nobody is there")?;
+//!         let to = nodes.iter_mut().find(|node| node.identity().addr == packet.to).ok_or("unknown address")?;
 //!         to.receive(now, &packet.bytes, Path::Datagram, &mut out);
 //!     }
 //!     now += Duration::from_millis(10);
 //!     nodes.iter_mut().for_each(|node| node.wake(now, &mut out));
 //! }
-//! let other = nodes[0].member(NodeId(2)).ok_or("they did not meet")?;
+//! let other = nodes[0].member(NodeId(2)).ok_or("node 2 did not join")?;
 //! assert!(other.is_active());
 //! assert_eq!(other.metadata.as_ref().map(Metadata::name), Some("node-2"));
 //! # Ok(())
@@ -75,7 +75,7 @@ mod wire;
 pub use crate::{
     budget::{Census, DOWN_PERCENT_MAX, exhausted},
     config::{Config, ConfigError},
-    confirmation::{FailureConfirmer, Question, Rules, Step, Verdict},
+    confirmation::{FailureConfirmer, LivenessProbe, Rules, Step, Verdict},
     driver::{Handle, KeyError, Members, Node, Sockets, Stopped},
     event::Event,
     frame::PACKET_BYTES_MAX,

@@ -6,16 +6,14 @@ use bytes::BufMut as _;
 
 use crate::wire::{Malformed, Reader, put_addr, put_text};
 
-/// Bytes of a node's metadata on the wire, at most.
+/// Maximum encoded size of a node's metadata.
 pub const METADATA_BYTES_MAX: usize = 512;
-/// Bytes of a name: of the node, a zone, a service.
+/// Maximum length of a node, zone or service name.
 const NAME_BYTES_MAX: usize = 63;
-/// Addresses of a node, at most.
 const ADDRESSES_MAX: usize = 4;
-/// Services of a node, at most.
 const SERVICES_MAX: usize = 32;
 
-/// What a node says about itself. It was checked when it was made, and is checked again when it comes from a peer.
+/// The metadata that a node advertises. Validated on construction and when received from a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
     name: String,
@@ -24,41 +22,41 @@ pub struct Metadata {
     services: Vec<String>,
 }
 
-/// Metadata that no packet could carry.
+/// Metadata that is invalid or too large for a packet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataError {
-    /// A name that is empty or too long. The zone alone may be empty.
+    /// A name is empty or too long. Only the zone may be empty.
     #[error("{what} {value:?} must have 1 to {NAME_BYTES_MAX} bytes")]
     Name {
-        /// Which of the names.
+        /// The kind of name: node name, zone or service.
         what: &'static str,
-        /// What was given.
+        /// The rejected name.
         value: String,
     },
     /// A list that is too long.
     #[error("{count} {what}, at most {max} can be advertised")]
     TooMany {
-        /// Of what.
+        /// The name of the list: addresses or services.
         what: &'static str,
-        /// How many were given.
+        /// The number of entries.
         count: usize,
-        /// How many may be.
+        /// The maximum number of entries.
         max: usize,
     },
-    /// All together is too large.
+    /// The encoded metadata exceeds [`METADATA_BYTES_MAX`].
     #[error("metadata of {bytes} bytes, at most {METADATA_BYTES_MAX} fit into a packet")]
     TooLarge {
-        /// What it would take.
+        /// The encoded size.
         bytes: usize,
     },
 }
 
 impl Metadata {
-    /// Metadata of a node called `name`.
+    /// Creates validated metadata.
     ///
     /// # Errors
-    /// When a name is empty or over 63 bytes, there are over 4 addresses or 32 services, or all takes over
-    /// [`METADATA_BYTES_MAX`].
+    /// If a name is empty or over 63 bytes, there are more than 4 addresses or 32 services, or the encoded
+    /// size exceeds [`METADATA_BYTES_MAX`].
     pub fn new(
         name: impl Into<String>,
         zone: impl Into<String>,
@@ -70,22 +68,22 @@ impl Metadata {
         Ok(metadata)
     }
 
-    /// The node's name, for people.
+    /// The node's human-readable name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Where it stands; empty when nobody said.
+    /// The node's zone, or empty if unspecified.
     pub fn zone(&self) -> &str {
         &self.zone
     }
 
-    /// Where its services are reached.
+    /// The addresses of the node's services.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
     }
 
-    /// The services that run on it.
+    /// The services that run on the node.
     pub fn services(&self) -> &[String] {
         &self.services
     }
@@ -158,12 +156,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn metadata_is_read_as_it_was_written(metadata in metadata()) {
+        fn metadata_round_trips(metadata in metadata()) {
             prop_assert_eq!(Metadata::decode(&metadata.encoded()), Ok(metadata));
         }
 
         #[test]
-        fn any_bytes_are_metadata_or_malformed(bytes in proptest::collection::vec(any::<u8>(), 0..700)) {
+        fn decodable_bytes_reencode_identically(bytes in proptest::collection::vec(any::<u8>(), 0..700)) {
             if let Ok(metadata) = Metadata::decode(&bytes) {
                 prop_assert_eq!(metadata.encoded(), bytes);
             }
@@ -171,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_refused_by_name() {
+    fn oversized_name_and_metadata_are_rejected() {
         let long = "n".repeat(64);
         let error = Metadata::new(long, "", vec![], vec![]).unwrap_err();
         assert!(matches!(error, MetadataError::Name { what: "node name", .. }));

@@ -1,6 +1,6 @@
-//! Counters of one node's gossip.
+//! Gossip metrics.
 //!
-//! Plain `prometheus_client` values; whoever owns a registry calls [`Metrics::register`] once.
+//! These are plain `prometheus_client` values. The owner of the registry calls [`Metrics::register`] once.
 
 use std::sync::Arc;
 
@@ -13,46 +13,46 @@ use prometheus_client::{
     registry::Registry,
 };
 
-/// Counters of one node. Clones count together.
+/// One node's gossip metrics. Clones share the same values.
 #[derive(Clone, Debug)]
 pub struct Metrics(Arc<Values>);
 
-/// The values, for those who read them directly.
+/// The individual metric values.
 #[derive(Debug)]
 pub struct Values {
     /// Packets sent, by UDP and TCP.
     pub sent: Counter,
-    /// Their bytes.
+    /// Bytes sent.
     pub sent_bytes: Counter,
-    /// Packets received and taken.
+    /// Packets received and accepted.
     pub received: Counter,
-    /// Packets that no key of the ring opens.
+    /// Packets that no key in the keyring decrypts.
     pub foreign: Counter,
-    /// Packets that were here before.
+    /// Packets rejected as replays.
     pub replayed: Counter,
-    /// Packets of sessions that had to prove first that they are no recording.
+    /// Packets from unverified sessions that triggered an anti-replay challenge.
     pub challenged: Counter,
-    /// Packets that were sealed with a key of ours, and are none that we understand.
+    /// Packets that were oversized, or authentic but undecodable.
     pub malformed: Counter,
-    /// Packets from a life of a node that is over.
+    /// Packets from an earlier generation of a node.
     pub outdated: Counter,
-    /// What the SWIM machine refused to do.
+    /// Errors returned by the SWIM state machine.
     pub swim_errors: Counter,
-    /// Packets, connections and events for which a queue had no room.
+    /// Packets, connections and events dropped because a queue was full.
     pub dropped: Counter,
-    /// Seconds from a probe to its answer.
+    /// Probe round-trip time in seconds.
     pub probe_seconds: Histogram,
-    /// Probes that nobody answered in time.
+    /// Probes that timed out.
     pub probes_failed: Counter,
-    /// Probes that were sent over TCP, because UDP did not answer.
+    /// Probes retried over TCP after a UDP timeout.
     pub fallbacks: Counter,
-    /// Answers that came over TCP in time.
+    /// Probe acks received over TCP.
     pub fallbacks_answered: Counter,
-    /// Times that this node found that it had stood still.
+    /// Detected stalls of this process.
     pub stalls: Counter,
-    /// 0 when this node is well, up to 4.
+    /// Local health score, from 0 (healthy) to 4.
     pub unwellness: Gauge,
-    /// Nodes that count as there, with this one.
+    /// Active members, including this node.
     pub members: Gauge,
 }
 
@@ -89,35 +89,31 @@ impl std::ops::Deref for Metrics {
 }
 
 impl Metrics {
-    /// Registers all values under `gossip_…`; give the registry the service's prefix.
+    /// Registers all metrics as `gossip_…`. The registry should already have the service's prefix.
     pub fn register(&self, registry: &mut Registry) {
         let mut counter = |name: &str, help: &str, value: &Counter| {
             registry.register(format!("gossip_{name}"), help, value.clone());
         };
         counter("sent_packets", "Packets sent, by UDP and TCP", &self.sent);
         counter("sent_bytes", "Bytes of packets sent", &self.sent_bytes);
-        counter("received_packets", "Packets received and taken", &self.received);
-        counter("foreign_packets", "Packets that no key of the ring opens", &self.foreign);
-        counter("replayed_packets", "Packets that were here before", &self.replayed);
-        counter(
-            "challenged_packets",
-            "Packets of sessions that had to prove themselves first",
-            &self.challenged,
-        );
-        counter("malformed_packets", "Packets sealed with our key that mean nothing", &self.malformed);
-        counter("outdated_packets", "Packets from a life of a node that is over", &self.outdated);
-        counter("swim_errors", "What the SWIM machine refused to do", &self.swim_errors);
-        counter("dropped", "Packets, connections and events for which a queue had no room", &self.dropped);
-        counter("failed_probes", "Probes that nobody answered in time", &self.probes_failed);
-        counter("fallback_probes", "Probes sent over TCP, because UDP did not answer", &self.fallbacks);
-        counter("fallback_answers", "Answers that came over TCP in time", &self.fallbacks_answered);
-        counter("stalls", "Times that this node found that it had stood still", &self.stalls);
+        counter("received_packets", "Packets received and accepted", &self.received);
+        counter("foreign_packets", "Packets that no key in the keyring decrypts", &self.foreign);
+        counter("replayed_packets", "Packets rejected as replays", &self.replayed);
+        counter("challenged_packets", "Packets that triggered an anti-replay challenge", &self.challenged);
+        counter("malformed_packets", "Oversized or undecodable packets", &self.malformed);
+        counter("outdated_packets", "Packets from an earlier generation of a node", &self.outdated);
+        counter("swim_errors", "Errors from the SWIM state machine", &self.swim_errors);
+        counter("dropped", "Packets, connections and events dropped because a queue was full", &self.dropped);
+        counter("failed_probes", "Probes that timed out", &self.probes_failed);
+        counter("fallback_probes", "Probes retried over TCP after a UDP timeout", &self.fallbacks);
+        counter("fallback_answers", "Probe acks received over TCP", &self.fallbacks_answered);
+        counter("stalls", "Detected stalls of this process", &self.stalls);
+        registry.register("gossip_probe_seconds", "Probe round-trip time", self.probe_seconds.clone());
         registry.register(
-            "gossip_probe_seconds",
-            "Seconds from a probe to its answer",
-            self.probe_seconds.clone(),
+            "gossip_unwellness",
+            "Local health score, from 0 (healthy) to 4",
+            self.unwellness.clone(),
         );
-        registry.register("gossip_unwellness", "0 when this node is well, up to 4", self.unwellness.clone());
-        registry.register("gossip_members", "Nodes that count as there, with this one", self.members.clone());
+        registry.register("gossip_members", "Active members, including this node", self.members.clone());
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::event::Event;
 
-/// By which way a packet came; its answer goes back the same way.
+/// The transport on which a packet arrived. Replies use the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Path {
     /// A UDP datagram.
@@ -13,24 +13,24 @@ pub enum Path {
     Stream,
 }
 
-/// A sealed packet and whom it is for.
+/// An encrypted packet and its destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Packet {
     /// The receiver.
     pub to: SocketAddr,
-    /// At most [`PACKET_BYTES_MAX`](crate::PACKET_BYTES_MAX).
+    /// The packet, at most [`PACKET_BYTES_MAX`](crate::PACKET_BYTES_MAX) long.
     pub bytes: Vec<u8>,
 }
 
-/// What came of one call of the core. Whoever runs the core empties it after each.
+/// The side effects of a call into the core. The caller must drain it after each call.
 #[derive(Debug, Default)]
 pub struct Outbox {
-    /// To be sent by UDP.
+    /// Packets to send over UDP.
     pub packets: Vec<Packet>,
-    /// To be sent over a new TCP stream each; what comes back on it is given to the core as from [`Path::Stream`].
+    /// Packets to send over a new TCP stream each. Pass responses to the core with [`Path::Stream`].
     pub dials: Vec<Packet>,
-    /// To be written to the stream that the packet came from.
+    /// Packets to write to the TCP stream on which the handled packet arrived.
     pub replies: Vec<Vec<u8>>,
-    /// What changed.
+    /// Membership events.
     pub events: Vec<Event>,
 }

@@ -1,11 +1,11 @@
 //! Per-peer replay protection.
 //!
-//! A sender counts its packets within a session, which is random and ends with its process; a count is accepted once.
-//! A session that we do not know yet could be an old one, so its first packet must carry a number that we drew for this
-//! peer and told it: one that cannot stand in anything recorded before. Without it, the peer is challenged, and says
-//! the same again with the number in it. When a session is accepted, a new number is drawn.
+//! Each process picks a random session ID and numbers its packets. A sequence number is accepted once per
+//! session. An unknown session could be a replay of an old one, so its first packet must echo a random cookie
+//! that this node offered to the peer. Otherwise the peer is challenged and resends the packet with the
+//! cookie. The cookie is replaced whenever a session is accepted.
 //!
-//! No clock is compared, so it does not matter whose is wrong.
+//! No timestamps are used, so clock skew does not matter.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
@@ -13,50 +13,50 @@ use rand::{Rng, rngs::StdRng};
 
 use crate::{frame::Preamble, window::Window};
 
-/// Peers remembered at most; the one that was silent for longest is forgotten, and challenged when it comes back.
+/// Maximum number of tracked peers. The least recently seen one is evicted, and challenged if it returns.
 const PEERS_MAX: usize = 4096;
 
-/// One run of a sender.
+/// A random ID for one run of a sender's process.
 pub(crate) type Session = [u8; 16];
 
-/// What is known about the packets of one address.
+/// The replay protection state of one peer address.
 #[derive(Debug)]
 struct Peer {
-    /// What it must send back to start a session.
+    /// The cookie that the peer must echo to start a session.
     offer: u64,
-    /// What it wants to get back from us.
+    /// The peer's cookie, which this node echoes.
     echo: u64,
     session: Option<Session>,
     window: Window,
-    heard_at: Duration,
-    /// It has answered us: it knows our session.
-    knows_us: bool,
-    /// What we said last, to be said again after a challenge.
-    said: Option<Vec<u8>>,
+    last_seen_at: Duration,
+    /// Whether the peer has responded, which shows that it accepted this node's session.
+    established: bool,
+    /// The last SWIM message, kept for resending after a challenge.
+    last_message: Option<Vec<u8>>,
 }
 
-/// What to do with a packet.
+/// The result of the replay check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is news.
+    /// The packet is new.
     Fresh,
-    /// It may be a recording. Its sender is to be challenged.
+    /// The packet could be a replay, so its sender must be challenged.
     Unproven,
-    /// It was here before.
+    /// The packet was already received.
     Replayed,
 }
 
-/// All peers, by the address at which they receive.
+/// All peers, keyed by gossip address.
 #[derive(Debug, Default)]
 pub(crate) struct Peers(BTreeMap<SocketAddr, Peer>);
 
 impl Peers {
-    /// Judges an authentic packet.
+    /// Checks an authenticated packet for replay.
     pub(crate) fn admit(
         &mut self,
         now: Duration,
         preamble: &Preamble,
-        (session, count): (Session, u64),
+        (session, sequence): (Session, u64),
         rng: &mut StdRng,
     ) -> Admission {
         let peer = self.peer(now, preamble.from, rng);
@@ -64,12 +64,15 @@ impl Peers {
             if preamble.echo != peer.offer {
                 return Admission::Unproven;
             }
-            (peer.session, peer.window, peer.offer) = (Some(session), Window::default(), draw(rng));
+            peer.session = Some(session);
+            peer.window = Window::default();
+            peer.offer = random_cookie(rng);
         }
-        if !peer.window.accept(count) {
+        if !peer.window.accept(sequence) {
             return Admission::Replayed;
         }
-        (peer.echo, peer.heard_at) = (preamble.offer, now);
+        peer.echo = preamble.offer;
+        peer.last_seen_at = now;
         Admission::Fresh
     }
 
@@ -79,46 +82,47 @@ impl Peers {
         (peer.offer, peer.echo)
     }
 
-    /// Remembers what was said, until the peer shows that it listens.
-    pub(crate) fn said(&mut self, to: SocketAddr, swim: &[u8]) {
-        if let Some(peer) = self.0.get_mut(&to).filter(|peer| !peer.knows_us) {
-            peer.said = Some(swim.to_vec());
+    /// Saves a message for resending, unless the session is already established.
+    pub(crate) fn record_sent(&mut self, to: SocketAddr, swim: &[u8]) {
+        if let Some(peer) = self.0.get_mut(&to).filter(|peer| !peer.established) {
+            peer.last_message = Some(swim.to_vec());
         }
     }
 
-    /// The peer answered; nothing needs to be said again.
-    pub(crate) fn listens(&mut self, from: SocketAddr) {
+    /// Records that the peer responded, so nothing needs to be resent.
+    pub(crate) fn mark_established(&mut self, from: SocketAddr) {
         if let Some(peer) = self.0.get_mut(&from) {
-            (peer.knows_us, peer.said) = (true, None);
+            peer.established = true;
+            peer.last_message = None;
         }
     }
 
-    /// The peer does not know us (any more). Returns what is to be said again.
-    pub(crate) fn challenged(&mut self, from: SocketAddr) -> Option<Vec<u8>> {
+    /// Records that the peer does not know this node's session. Returns the message to resend.
+    pub(crate) fn handle_challenge(&mut self, from: SocketAddr) -> Option<Vec<u8>> {
         let peer = self.0.get_mut(&from)?;
-        peer.knows_us = false;
-        peer.said.take()
+        peer.established = false;
+        peer.last_message.take()
     }
 
     fn peer(&mut self, now: Duration, addr: SocketAddr, rng: &mut StdRng) -> &mut Peer {
         if !self.0.contains_key(&addr) && self.0.len() >= PEERS_MAX {
-            let silent = self.0.iter().min_by_key(|(_, peer)| peer.heard_at).map(|(addr, _)| *addr);
-            silent.into_iter().for_each(|addr| drop(self.0.remove(&addr)));
+            let oldest = self.0.iter().min_by_key(|(_, peer)| peer.last_seen_at).map(|(addr, _)| *addr);
+            oldest.into_iter().for_each(|addr| drop(self.0.remove(&addr)));
         }
         self.0.entry(addr).or_insert_with(|| Peer {
-            offer: draw(rng),
+            offer: random_cookie(rng),
             echo: 0,
             session: None,
             window: Window::default(),
-            heard_at: now,
-            knows_us: false,
-            said: None,
+            last_seen_at: now,
+            established: false,
+            last_message: None,
         })
     }
 }
 
-/// Never 0, which stands for "nothing known".
-fn draw(rng: &mut StdRng) -> u64 {
+/// Never returns 0, which means "no cookie".
+fn random_cookie(rng: &mut StdRng) -> u64 {
     rng.next_u64().max(1)
 }
 
@@ -130,13 +134,13 @@ mod tests {
 
     const NOW: Duration = Duration::ZERO;
 
-    struct Side {
+    struct Fixture {
         peers: Peers,
         rng: StdRng,
         peer: SocketAddr,
     }
 
-    impl Side {
+    impl Fixture {
         fn new() -> Self {
             let peer = "10.0.0.1:1".parse().unwrap();
             Self { peers: Peers::default(), rng: StdRng::from_seed([1; 32]), peer }
@@ -146,46 +150,50 @@ mod tests {
             self.peers.cookies(NOW, self.peer, &mut self.rng).0
         }
 
-        fn admit(&mut self, session: u8, count: u64, echo: u64) -> Admission {
+        fn admit(&mut self, session: u8, sequence: u64, echo: u64) -> Admission {
             let preamble = Preamble { from: self.peer, offer: 9, echo, version: 0 };
-            self.peers.admit(NOW, &preamble, ([session; 16], count), &mut self.rng)
+            self.peers.admit(NOW, &preamble, ([session; 16], sequence), &mut self.rng)
         }
     }
 
     #[test]
-    fn session_begins_with_the_number_that_was_offered_and_never_with_one_of_before() {
-        let mut side = Side::new();
-        assert_eq!(side.admit(1, 0, 0), Admission::Unproven);
-        let first = side.offer();
-        assert_eq!(side.admit(1, 1, first), Admission::Fresh);
-        assert_eq!(side.admit(1, 1, first), Admission::Replayed);
-        assert_eq!(side.admit(1, 2, 0), Admission::Fresh, "a session that is known needs no proof");
-        assert_eq!(side.admit(2, 0, first), Admission::Unproven, "an offer is good for one session");
-        let second = side.offer();
-        assert_eq!(side.admit(2, 1, second), Admission::Fresh);
-        assert_eq!(side.admit(1, 3, first), Admission::Unproven, "the session of before is over");
+    fn new_session_requires_current_cookie() {
+        let mut fixture = Fixture::new();
+        assert_eq!(fixture.admit(1, 0, 0), Admission::Unproven);
+        let first = fixture.offer();
+        assert_eq!(fixture.admit(1, 1, first), Admission::Fresh);
+        assert_eq!(fixture.admit(1, 1, first), Admission::Replayed);
+        assert_eq!(fixture.admit(1, 2, 0), Admission::Fresh, "a known session needs no cookie");
+        assert_eq!(fixture.admit(2, 0, first), Admission::Unproven, "a cookie is valid for one session");
+        let second = fixture.offer();
+        assert_eq!(fixture.admit(2, 1, second), Admission::Fresh);
+        assert_eq!(fixture.admit(1, 3, first), Admission::Unproven, "the previous session was replaced");
     }
 
     #[test]
-    fn what_was_said_is_said_again_once_after_a_challenge() {
-        let mut side = Side::new();
-        side.offer();
-        side.peers.said(side.peer, b"ping");
-        assert_eq!(side.peers.challenged(side.peer), Some(b"ping".to_vec()));
-        assert_eq!(side.peers.challenged(side.peer), None);
-        side.peers.listens(side.peer);
-        side.peers.said(side.peer, b"ping");
-        assert_eq!(side.peers.challenged(side.peer), None, "who listens has heard it");
+    fn challenge_resends_last_message_once() {
+        let mut fixture = Fixture::new();
+        fixture.offer();
+        fixture.peers.record_sent(fixture.peer, b"ping");
+        assert_eq!(fixture.peers.handle_challenge(fixture.peer), Some(b"ping".to_vec()));
+        assert_eq!(fixture.peers.handle_challenge(fixture.peer), None);
+        fixture.peers.mark_established(fixture.peer);
+        fixture.peers.record_sent(fixture.peer, b"ping");
+        assert_eq!(
+            fixture.peers.handle_challenge(fixture.peer),
+            None,
+            "nothing is saved for an established session"
+        );
     }
 
     #[test]
-    fn peers_are_bounded_and_the_most_silent_is_forgotten() {
-        let mut side = Side::new();
-        for at in 0..=PEERS_MAX {
-            let addr = SocketAddr::from(([10, 1, 1, 1], u16::try_from(at).unwrap()));
-            side.peers.cookies(Duration::from_secs(at as u64), addr, &mut side.rng);
+    fn least_recently_seen_peer_is_evicted() {
+        let mut fixture = Fixture::new();
+        for index in 0..=PEERS_MAX {
+            let addr = SocketAddr::from(([10, 1, 1, 1], u16::try_from(index).unwrap()));
+            fixture.peers.cookies(Duration::from_secs(index as u64), addr, &mut fixture.rng);
         }
-        assert_eq!(side.peers.0.len(), PEERS_MAX);
-        assert!(!side.peers.0.contains_key(&SocketAddr::from(([10, 1, 1, 1], 0))));
+        assert_eq!(fixture.peers.0.len(), PEERS_MAX);
+        assert!(!fixture.peers.0.contains_key(&SocketAddr::from(([10, 1, 1, 1], 0))));
     }
 }

@@ -1,4 +1,5 @@
-//! The members by node: foca knows addresses and identities, others want to know nodes, and each change once.
+//! The member list, keyed by node ID. Translates foca's notifications about identities into one event per
+//! node change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,70 +9,81 @@ use std::{
 
 use crate::{
     event::Event,
-    frame::{Record, Stamp},
+    frame::{MetadataVersion, Record},
     identity::{Identity, NodeId},
     metadata::Metadata,
 };
 
-/// A member that did not tell about itself is asked again after this.
-const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// Members asked at once.
-const ASKED_AT_ONCE: usize = 8;
+/// Delay before repeating an unanswered metadata request.
+const METADATA_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of metadata requests per tick.
+const METADATA_REQUESTS_MAX: usize = 8;
 
-/// What is thought of a member.
+/// A member's status according to gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// It answers.
+    /// The member responds to probes.
     Alive,
-    /// Somebody could not reach it; it may still refute that.
+    /// A probe failed, but the member can still refute the suspicion.
     Suspected,
-    /// It did not refute the suspicion. A hint.
+    /// The member did not refute a suspicion. This is an unconfirmed hint.
     Failed,
-    /// It said farewell.
+    /// The member left gracefully.
     Left,
 }
 
 /// A node other than this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its newest life that is known.
+    /// The member's latest known identity.
     pub identity: Identity,
-    /// What is thought of it.
+    /// The member's status according to gossip.
     pub status: Status,
-    /// What it said about itself, once it did.
+    /// The member's metadata, or `None` until it is received.
     pub metadata: Option<Metadata>,
-    stamp: Stamp,
-    /// Newest version of its metadata that it mentioned.
-    mentioned: u32,
-    asked_at: Option<Duration>,
+    stamp: MetadataVersion,
+    /// The latest metadata version seen in the member's packets.
+    advertised_version: u32,
+    requested_at: Option<Duration>,
 }
 
 impl Member {
     fn new(identity: Identity) -> Self {
-        let stamp = Stamp::default();
-        Self { identity, status: Status::Alive, metadata: None, stamp, mentioned: 0, asked_at: None }
+        let stamp = MetadataVersion::default();
+        Self {
+            identity,
+            status: Status::Alive,
+            metadata: None,
+            stamp,
+            advertised_version: 0,
+            requested_at: None,
+        }
     }
 
-    /// Whether it counts as there.
+    /// Whether the member is alive or only suspected.
     pub fn is_active(&self) -> bool {
         matches!(self.status, Status::Alive | Status::Suspected)
     }
 
-    fn is_untold(&self) -> bool {
-        self.stamp < Stamp { generation: self.identity.generation, version: self.mentioned.max(1) }
+    fn has_stale_metadata(&self) -> bool {
+        self.stamp
+            < MetadataVersion {
+                generation: self.identity.generation,
+                version: self.advertised_version.max(1),
+            }
     }
 }
 
-/// All nodes but this one.
+/// All known nodes except this one.
 #[derive(Debug)]
 pub(crate) struct Roster {
-    me: NodeId,
+    local_node: NodeId,
     members: BTreeMap<NodeId, Member>,
 }
 
 impl Roster {
-    pub(crate) fn new(me: NodeId) -> Self {
-        Self { me, members: BTreeMap::new() }
+    pub(crate) fn new(local_node: NodeId) -> Self {
+        Self { local_node, members: BTreeMap::new() }
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
@@ -82,9 +94,8 @@ impl Roster {
         self.members.get(&node)
     }
 
-    /// An identity is there.
-    pub(crate) fn up(&mut self, identity: Identity) -> Option<Event> {
-        if identity.node == self.me {
+    pub(crate) fn mark_up(&mut self, identity: Identity) -> Option<Event> {
+        if identity.node == self.local_node {
             return None;
         }
         let Some(member) = self.members.get_mut(&identity.node) else {
@@ -104,10 +115,9 @@ impl Roster {
         Some(Event::Returned(identity))
     }
 
-    /// An identity is no longer there.
-    pub(crate) fn down(&mut self, identity: Identity) -> Option<Event> {
+    pub(crate) fn mark_down(&mut self, identity: Identity) -> Option<Event> {
         let member = self.members.get_mut(&identity.node)?;
-        // A life before this one, or the same node's life at another address, ends without anybody's loss.
+        // Ignore earlier generations, including those at another address.
         if identity.generation < member.identity.generation || !member.is_active() {
             return None;
         }
@@ -116,34 +126,35 @@ impl Roster {
         Some(if identity.leaving { Event::Left(identity.node) } else { Event::FailedHint(identity.node) })
     }
 
-    /// At one address there is now another identity; `is_up` says whether it counts as there.
-    pub(crate) fn renamed(&mut self, before: Identity, after: Identity, is_up: bool) -> Vec<Event> {
-        let gone = if before.node == after.node { None } else { self.down(before) };
-        let come = if is_up { self.up(after) } else { self.advance(after) };
-        gone.into_iter().chain(come).collect()
+    /// Handles a new identity replacing the old one at an address. `is_up` is whether the new one is active.
+    pub(crate) fn replace_identity(&mut self, old: Identity, new: Identity, is_up: bool) -> Vec<Event> {
+        let old_event = if old.node == new.node { None } else { self.mark_down(old) };
+        let new_event = if is_up { self.mark_up(new) } else { self.update_down_member(new) };
+        old_event.into_iter().chain(new_event).collect()
     }
 
-    /// A member that is down has had a later life, or has said farewell, which is over as well.
-    fn advance(&mut self, identity: Identity) -> Option<Event> {
+    /// Updates a down member with a newer identity that is also down, such as one that left gracefully.
+    fn update_down_member(&mut self, identity: Identity) -> Option<Event> {
         let member = self.members.get_mut(&identity.node)?;
         if identity.generation < member.identity.generation || member.is_active() {
             return None;
         }
         member.identity = identity;
-        let news = identity.leaving && member.status != Status::Left;
-        news.then(|| {
+        let newly_left = identity.leaving && member.status != Status::Left;
+        newly_left.then(|| {
             member.status = Status::Left;
             Event::Left(identity.node)
         })
     }
 
-    /// Compares with the identities that are suspected, and forgets members whose address nobody remembers.
+    /// Updates statuses from the `suspected` set, and removes inactive members whose address foca has
+    /// forgotten.
     pub(crate) fn scan(
         &mut self,
         suspected: &BTreeSet<Identity>,
-        known: impl Fn(SocketAddr) -> bool,
+        is_known: impl Fn(SocketAddr) -> bool,
     ) -> Vec<Event> {
-        self.members.retain(|_, member| member.is_active() || known(member.identity.addr));
+        self.members.retain(|_, member| member.is_active() || is_known(member.identity.addr));
         let mut events = Vec::new();
         for (node, member) in &mut self.members {
             match (member.status, suspected.contains(&member.identity)) {
@@ -161,8 +172,9 @@ impl Roster {
         events
     }
 
-    /// Takes what is newer than what was known. Returns whether it was, and whether that changes anything.
-    pub(crate) fn learn(&mut self, record: &Record) -> (bool, Option<Event>) {
+    /// Stores a metadata record if it is newer. Returns whether it was newer, and an event if the metadata
+    /// changed.
+    pub(crate) fn merge_record(&mut self, record: &Record) -> (bool, Option<Event>) {
         let Some(member) = self.members.get_mut(&record.node).filter(|member| member.stamp < record.stamp)
         else {
             return (false, None);
@@ -175,27 +187,34 @@ impl Roster {
         (true, Some(Event::MetadataChanged(record.node)))
     }
 
-    /// A packet of `identity` mentioned a version of its metadata.
-    pub(crate) fn mention(&mut self, identity: &Identity, version: u32) {
-        let same = |member: &&mut Member| member.identity.generation == identity.generation;
-        if let Some(member) = self.members.get_mut(&identity.node).filter(same) {
-            // A new life counts its versions from 1 again.
-            let known = if member.stamp.generation == identity.generation { member.stamp.version } else { 0 };
-            member.mentioned = version.max(known);
+    /// Records the metadata version that a packet from `identity` advertised.
+    pub(crate) fn record_advertised_version(&mut self, identity: &Identity, version: u32) {
+        let same_generation = |member: &&mut Member| member.identity.generation == identity.generation;
+        if let Some(member) = self.members.get_mut(&identity.node).filter(same_generation) {
+            // Versions restart at 1 in a new generation.
+            let stored_version =
+                if member.stamp.generation == identity.generation { member.stamp.version } else { 0 };
+            member.advertised_version = version.max(stored_version);
         }
     }
 
-    /// Whom to ask now about themselves.
-    pub(crate) fn ask(&mut self, now: Duration) -> Vec<SocketAddr> {
-        let asked_lately =
-            |at: Option<Duration>| at.is_some_and(|at| now.saturating_sub(at) < ASK_AGAIN_AFTER);
-        let untold =
-            |member: &&mut Member| member.is_active() && member.is_untold() && !asked_lately(member.asked_at);
-        let ask = |member: &mut Member| {
-            member.asked_at = Some(now);
+    /// Returns the members to request metadata from, and marks them as requested.
+    pub(crate) fn due_metadata_requests(&mut self, now: Duration) -> Vec<SocketAddr> {
+        let recently_requested =
+            |at: Option<Duration>| at.is_some_and(|at| now.saturating_sub(at) < METADATA_RETRY_INTERVAL);
+        let needs_request = |member: &&mut Member| {
+            member.is_active() && member.has_stale_metadata() && !recently_requested(member.requested_at)
+        };
+        let mark_requested = |member: &mut Member| {
+            member.requested_at = Some(now);
             member.identity.addr
         };
-        self.members.values_mut().filter(untold).take(ASKED_AT_ONCE).map(ask).collect()
+        self.members
+            .values_mut()
+            .filter(needs_request)
+            .take(METADATA_REQUESTS_MAX)
+            .map(mark_requested)
+            .collect()
     }
 }
 
@@ -209,7 +228,7 @@ mod tests {
 
     fn roster() -> Roster {
         let mut roster = Roster::new(NodeId(0));
-        assert_eq!(roster.up(node(5)), Some(Event::Joined(node(5))));
+        assert_eq!(roster.mark_up(node(5)), Some(Event::Joined(node(5))));
         roster
     }
 
@@ -218,45 +237,45 @@ mod tests {
     }
 
     #[test]
-    fn end_of_an_earlier_life_is_nobodys_loss() {
+    fn failure_of_older_generation_is_ignored() {
         let mut roster = roster();
-        assert_eq!(roster.renamed(node(5), node(6), true), [Event::Returned(node(6))]);
-        assert_eq!(roster.down(node(5)), None);
-        assert_eq!(roster.down(node(6)), Some(Event::FailedHint(NodeId(1))));
-        assert_eq!(roster.down(node(6)), None, "an end is told once");
-        assert_eq!(roster.up(node(7)), Some(Event::Returned(node(7))));
-        assert_eq!(roster.up(node(7)), None);
+        assert_eq!(roster.replace_identity(node(5), node(6), true), [Event::Returned(node(6))]);
+        assert_eq!(roster.mark_down(node(5)), None);
+        assert_eq!(roster.mark_down(node(6)), Some(Event::FailedHint(NodeId(1))));
+        assert_eq!(roster.mark_down(node(6)), None, "a failure is reported once");
+        assert_eq!(roster.mark_up(node(7)), Some(Event::Returned(node(7))));
+        assert_eq!(roster.mark_up(node(7)), None);
     }
 
     #[test]
-    fn farewell_is_no_failure() {
+    fn graceful_leave_is_not_a_failure() {
         let mut roster = roster();
-        let farewell = Identity { leaving: true, ..node(5) };
-        assert_eq!(roster.renamed(node(5), farewell, true), []);
-        assert_eq!(roster.down(farewell), Some(Event::Left(NodeId(1))));
+        let leaving_identity = Identity { leaving: true, ..node(5) };
+        assert_eq!(roster.replace_identity(node(5), leaving_identity, true), []);
+        assert_eq!(roster.mark_down(leaving_identity), Some(Event::Left(NodeId(1))));
     }
 
     #[test]
-    fn farewell_of_a_node_that_was_thought_to_have_failed_is_believed() {
+    fn leave_overrides_failed_status() {
         let mut roster = roster();
-        roster.down(node(5));
-        let farewell = Identity { leaving: true, ..node(5) };
-        assert_eq!(roster.renamed(node(5), farewell, false), [Event::Left(NodeId(1))]);
-        assert_eq!(roster.renamed(node(5), farewell, false), [], "it is told once");
+        roster.mark_down(node(5));
+        let leaving_identity = Identity { leaving: true, ..node(5) };
+        assert_eq!(roster.replace_identity(node(5), leaving_identity, false), [Event::Left(NodeId(1))]);
+        assert_eq!(roster.replace_identity(node(5), leaving_identity, false), [], "a leave is reported once");
     }
 
     #[test]
-    fn node_whose_address_another_one_took_is_thought_to_have_failed() {
+    fn address_takeover_marks_previous_node_failed() {
         let mut roster = roster();
         let other = Identity { node: NodeId(2), ..node(9) };
         assert_eq!(
-            roster.renamed(node(5), other, true),
+            roster.replace_identity(node(5), other, true),
             [Event::FailedHint(NodeId(1)), Event::Joined(other)]
         );
     }
 
     #[test]
-    fn suspicion_is_told_and_taken_back() {
+    fn suspicion_and_refutation_emit_events() {
         let mut roster = roster();
         assert_eq!(roster.scan(&BTreeSet::from([node(5)]), |_| true), [Event::Suspected(NodeId(1))]);
         assert_eq!(roster.scan(&BTreeSet::from([node(5)]), |_| true), []);
@@ -265,9 +284,9 @@ mod tests {
     }
 
     #[test]
-    fn who_is_down_is_remembered_for_as_long_as_the_address_is() {
+    fn down_member_is_retained_while_address_is_known() {
         let mut roster = roster();
-        roster.down(node(5));
+        roster.mark_down(node(5));
         roster.scan(&BTreeSet::new(), |addr| addr == node(5).addr);
         assert_eq!(status(&roster), Status::Failed);
         roster.scan(&BTreeSet::new(), |_| false);
@@ -275,21 +294,23 @@ mod tests {
     }
 
     #[test]
-    fn member_is_asked_until_it_tells_and_again_when_it_mentions_more() {
+    fn metadata_is_requested_while_missing_or_stale() {
         let mut roster = roster();
-        let (now, later) = (Duration::ZERO, ASK_AGAIN_AFTER);
-        assert_eq!(roster.ask(now), [node(5).addr]);
-        assert_eq!(roster.ask(now), []);
-        assert_eq!(roster.ask(later), [node(5).addr]);
+        let now = Duration::ZERO;
+        let later = METADATA_RETRY_INTERVAL;
+        assert_eq!(roster.due_metadata_requests(now), [node(5).addr]);
+        assert_eq!(roster.due_metadata_requests(now), []);
+        assert_eq!(roster.due_metadata_requests(later), [node(5).addr]);
         let metadata = Metadata::new("n", "", vec![], vec![]).unwrap();
-        let mut record = Record { node: NodeId(1), stamp: Stamp { generation: 5, version: 1 }, metadata };
-        assert_eq!(roster.learn(&record), (true, Some(Event::MetadataChanged(NodeId(1)))));
-        assert_eq!(roster.learn(&record), (false, None));
-        assert_eq!(roster.ask(later * 2), []);
-        roster.mention(&node(5), 2);
-        assert_eq!(roster.ask(later * 2), [node(5).addr]);
+        let mut record =
+            Record { node: NodeId(1), stamp: MetadataVersion { generation: 5, version: 1 }, metadata };
+        assert_eq!(roster.merge_record(&record), (true, Some(Event::MetadataChanged(NodeId(1)))));
+        assert_eq!(roster.merge_record(&record), (false, None));
+        assert_eq!(roster.due_metadata_requests(later * 2), []);
+        roster.record_advertised_version(&node(5), 2);
+        assert_eq!(roster.due_metadata_requests(later * 2), [node(5).addr]);
         record.stamp.version = 2;
-        assert_eq!(roster.learn(&record), (true, None), "the same again is no change");
-        assert_eq!(roster.ask(later * 9), []);
+        assert_eq!(roster.merge_record(&record), (true, None), "identical metadata emits no event");
+        assert_eq!(roster.due_metadata_requests(later * 9), []);
     }
 }

@@ -1,49 +1,51 @@
-//! Metadata that is new, told along with whatever is sent, a bounded number of times each.
+//! The broadcast queue: piggybacks each metadata update on a bounded number of outgoing packets.
 
 use std::collections::BTreeMap;
 
 use crate::{frame::Record, identity::NodeId};
 
-/// Records waiting at most; beyond it the one told most often is dropped, and whoever misses it asks its node.
+/// Maximum number of queued records. On overflow the most transmitted one is dropped; peers that miss it
+/// request it from its node.
 const RUMORS_MAX: usize = 256;
 
 #[derive(Debug)]
 struct Rumor {
     bytes: Vec<u8>,
-    left: u32,
+    transmissions_left: u32,
 }
 
-/// The newest record of each node, for as long as it is news.
+/// The latest record of each node, until its transmissions are used up.
 #[derive(Debug, Default)]
 pub(crate) struct Rumors(BTreeMap<NodeId, Rumor>);
 
 impl Rumors {
-    /// Will tell `record` so many times, and no longer what was to be told of its node before.
-    pub(crate) fn add(&mut self, record: &Record, times: u32) {
+    /// Queues `record` for `transmissions` packets, replacing any queued record of the same node.
+    pub(crate) fn add(&mut self, record: &Record, transmissions: u32) {
         let mut bytes = Vec::new();
         record.put(&mut bytes);
-        self.0.insert(record.node, Rumor { bytes, left: times });
+        self.0.insert(record.node, Rumor { bytes, transmissions_left: transmissions });
         if self.0.len() > RUMORS_MAX {
-            let stale = self.0.iter().min_by_key(|(_, rumor)| rumor.left).map(|(node, _)| *node);
+            let stale =
+                self.0.iter().min_by_key(|(_, rumor)| rumor.transmissions_left).map(|(node, _)| *node);
             stale.into_iter().for_each(|node| drop(self.0.remove(&node)));
         }
     }
 
-    /// Writes what fits into `room` bytes, the least told first.
-    pub(crate) fn take(&mut self, room: usize) -> Vec<u8> {
+    /// Returns the encoded records that fit in `capacity` bytes, least transmitted first.
+    pub(crate) fn take(&mut self, capacity: usize) -> Vec<u8> {
         let mut out = Vec::new();
         if self.0.is_empty() {
             return out;
         }
         let mut order = self.0.iter_mut().map(|(_, rumor)| rumor).collect::<Vec<_>>();
-        order.sort_by_key(|rumor| std::cmp::Reverse(rumor.left));
+        order.sort_by_key(|rumor| std::cmp::Reverse(rumor.transmissions_left));
         for rumor in order {
-            if out.len() + rumor.bytes.len() <= room {
+            if out.len() + rumor.bytes.len() <= capacity {
                 out.extend_from_slice(&rumor.bytes);
-                rumor.left -= 1;
+                rumor.transmissions_left -= 1;
             }
         }
-        self.0.retain(|_, rumor| rumor.left > 0);
+        self.0.retain(|_, rumor| rumor.transmissions_left > 0);
         out
     }
 }
@@ -51,26 +53,26 @@ impl Rumors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{frame::Stamp, metadata::Metadata};
+    use crate::{frame::MetadataVersion, metadata::Metadata};
 
     fn record(node: u64) -> Record {
         let metadata = Metadata::new("n", "", vec![], vec![]).unwrap();
-        Record { node: NodeId(node), stamp: Stamp::default(), metadata }
+        Record { node: NodeId(node), stamp: MetadataVersion::default(), metadata }
     }
 
     #[test]
-    fn each_record_is_told_as_often_as_asked_and_only_where_there_is_room() {
+    fn take_respects_capacity_and_transmission_count() {
         let mut rumors = Rumors::default();
         rumors.add(&record(1), 2);
         rumors.add(&record(2), 3);
         let length = 27;
         assert_eq!(rumors.take(length - 1), [0_u8; 0]);
-        assert_eq!(rumors.take(length).len(), length, "the one with more to go comes first");
+        assert_eq!(rumors.take(length).len(), length, "the least transmitted record comes first");
         assert_eq!((0..4).map(|_| rumors.take(1000).len() / length).sum::<usize>(), 4);
     }
 
     #[test]
-    fn records_that_wait_are_bounded() {
+    fn queue_is_bounded() {
         let mut rumors = Rumors::default();
         (0..1000).for_each(|node| rumors.add(&record(node), 5));
         assert_eq!(rumors.0.len(), RUMORS_MAX);

@@ -1,8 +1,8 @@
-//! The timer queue, which counts only time in which the node was running.
+//! A timer queue that counts only the time in which the process was running.
 //!
-//! A process that was stopped wakes up with all its timers due, and the answers that it waited for still unread: judged
-//! by the clock on the wall, everybody it probed is dead. So time in which we did not run does not count: when the next
-//! timer is long overdue, all are moved on by as much, and by a grace in which to read what came in meanwhile.
+//! A paused process resumes with all timers expired and the acks it was waiting for still unread, so it would
+//! consider every probed node dead. To prevent that, when the next timer is far overdue, all timers are
+//! postponed by that delay plus a grace period for reading queued packets.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -13,40 +13,40 @@ use std::{
 #[derive(Debug)]
 struct Entry<T> {
     due: Duration,
-    number: u64,
+    sequence: u64,
     alarm: T,
 }
 
-/// Alarms in their order. Times are since any start, and only grow.
+/// Timers ordered by deadline. Times are monotonic, from an arbitrary origin.
 #[derive(Debug)]
 pub(crate) struct Timers<T> {
     heap: BinaryHeap<Reverse<Entry<T>>>,
-    number: u64,
-    /// Time that did not count.
-    lost: Duration,
+    next_sequence: u64,
+    /// Total time excluded because of stalls.
+    stalled: Duration,
 }
 
 impl<T> Default for Timers<T> {
     fn default() -> Self {
-        Self { heap: BinaryHeap::new(), number: 0, lost: Duration::ZERO }
+        Self { heap: BinaryHeap::new(), next_sequence: 0, stalled: Duration::ZERO }
     }
 }
 
 impl<T> Timers<T> {
-    /// The time that counts.
-    pub(crate) fn lived(&self, now: Duration) -> Duration {
-        now.saturating_sub(self.lost)
+    /// Returns `now` minus the time spent stalled.
+    pub(crate) fn active_time(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.stalled)
     }
 
-    pub(crate) fn schedule(&mut self, now: Duration, after: Duration, alarm: T) {
-        let due = self.lived(now).saturating_add(after);
-        self.heap.push(Reverse(Entry { due, number: self.number, alarm }));
-        self.number += 1;
+    pub(crate) fn schedule(&mut self, now: Duration, delay: Duration, alarm: T) {
+        let due = self.active_time(now).saturating_add(delay);
+        self.heap.push(Reverse(Entry { due, sequence: self.next_sequence, alarm }));
+        self.next_sequence += 1;
     }
 
     /// When the next alarm is due.
     pub(crate) fn next_at(&self) -> Option<Duration> {
-        self.heap.peek().map(|Reverse(entry)| entry.due.saturating_add(self.lost))
+        self.heap.peek().map(|Reverse(entry)| entry.due.saturating_add(self.stalled))
     }
 
     /// Takes the next alarm that is due.
@@ -57,26 +57,26 @@ impl<T> Timers<T> {
         self.heap.pop().map(|Reverse(entry)| entry.alarm)
     }
 
-    /// When the next alarm is overdue by more than `tolerance`, moves all of them on, so that it is due after `grace`.
-    /// Returns by how much it was overdue.
-    pub(crate) fn notice_stall(
+    /// If the next timer is overdue by more than `tolerance`, postpones all timers so that it fires after
+    /// `grace`, and returns how overdue it was.
+    pub(crate) fn detect_stall(
         &mut self,
         now: Duration,
         tolerance: Duration,
         grace: Duration,
     ) -> Option<Duration> {
-        let late = now.saturating_sub(self.next_at()?);
-        if late <= tolerance {
+        let overdue = now.saturating_sub(self.next_at()?);
+        if overdue <= tolerance {
             return None;
         }
-        self.lost += late + grace;
-        Some(late)
+        self.stalled += overdue + grace;
+        Some(overdue)
     }
 }
 
 impl<T> Entry<T> {
     fn key(&self) -> (Duration, u64) {
-        (self.due, self.number)
+        (self.due, self.sequence)
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn alarms_come_in_the_order_of_their_time_and_then_of_their_making() {
+    fn timers_fire_by_deadline_then_insertion_order() {
         let mut timers = Timers::default();
         timers.schedule(ms(0), ms(20), 'c');
         timers.schedule(ms(0), ms(10), 'a');
@@ -123,13 +123,13 @@ mod tests {
     }
 
     #[test]
-    fn time_in_which_the_node_stood_still_does_not_count() {
+    fn stall_postpones_timers() {
         let mut timers = Timers::default();
         timers.schedule(ms(0), ms(100), "tick");
         timers.schedule(ms(0), ms(500), "suspect is down");
-        assert_eq!(timers.notice_stall(ms(150), ms(80), ms(80)), None);
-        assert_eq!(timers.notice_stall(ms(5100), ms(80), ms(80)), Some(ms(5000)));
-        assert_eq!(timers.pop_due(ms(5100)), None, "first what came in is read");
+        assert_eq!(timers.detect_stall(ms(150), ms(80), ms(80)), None);
+        assert_eq!(timers.detect_stall(ms(5100), ms(80), ms(80)), Some(ms(5000)));
+        assert_eq!(timers.pop_due(ms(5100)), None, "no timer fires during the grace period");
         assert_eq!(timers.pop_due(ms(5180)), Some("tick"));
         assert_eq!(timers.next_at(), Some(ms(5580)));
         timers.schedule(ms(5180), ms(100), "tock");

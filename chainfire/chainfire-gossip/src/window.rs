@@ -1,28 +1,28 @@
 //! Anti-replay window: accepts each of a session's newest 256 packets once, in any order (RFC 4303 §3.4.3).
 
-/// Packets by which one may be late.
+/// Window size in packets.
 const WIDTH: u64 = 256;
 
-/// Counts of packets that were accepted.
+/// The recently accepted sequence numbers.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
-    /// One more than the highest count; 0 when nothing was accepted.
+    /// The highest accepted sequence number plus one, or 0 if none was accepted.
     end: u64,
     seen: [u64; 4],
 }
 
 impl Window {
-    /// Whether the packet is new; it then counts as seen. One that is too old to know counts as seen.
-    pub(crate) fn accept(&mut self, count: u64) -> bool {
-        if count == u64::MAX || count.saturating_add(WIDTH) < self.end {
+    /// Returns whether the packet is new, and marks it as seen. Packets older than the window are rejected.
+    pub(crate) fn accept(&mut self, sequence: u64) -> bool {
+        if sequence == u64::MAX || sequence.saturating_add(WIDTH) < self.end {
             return false;
         }
-        if count >= self.end {
-            self.advance(count + 1);
-        } else if self.is_seen(count) {
+        if sequence >= self.end {
+            self.advance(sequence + 1);
+        } else if self.is_seen(sequence) {
             return false;
         }
-        self.mark(count);
+        self.mark(sequence);
         true
     }
 
@@ -30,29 +30,29 @@ impl Window {
         if end - self.end >= WIDTH {
             self.seen = [0; 4];
         } else {
-            (self.end..end).for_each(|count| self.clear(count));
+            (self.end..end).for_each(|sequence| self.clear(sequence));
         }
         self.end = end;
     }
 
-    fn is_seen(&self, count: u64) -> bool {
-        let (word, bit) = place(count);
+    fn is_seen(&self, sequence: u64) -> bool {
+        let (word, bit) = word_and_mask(sequence);
         self.seen.get(word).is_some_and(|bits| bits & bit != 0)
     }
 
-    fn mark(&mut self, count: u64) {
-        let (word, bit) = place(count);
+    fn mark(&mut self, sequence: u64) {
+        let (word, bit) = word_and_mask(sequence);
         self.seen.get_mut(word).into_iter().for_each(|bits| *bits |= bit);
     }
 
-    fn clear(&mut self, count: u64) {
-        let (word, bit) = place(count);
+    fn clear(&mut self, sequence: u64) {
+        let (word, bit) = word_and_mask(sequence);
         self.seen.get_mut(word).into_iter().for_each(|bits| *bits &= !bit);
     }
 }
 
-fn place(count: u64) -> (usize, u64) {
-    (usize::try_from(count / 64 % 4).unwrap_or_default(), 1 << (count % 64))
+fn word_and_mask(sequence: u64) -> (usize, u64) {
+    (usize::try_from(sequence / 64 % 4).unwrap_or_default(), 1 << (sequence % 64))
 }
 
 #[cfg(test)]
@@ -65,14 +65,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_packet_is_accepted_once_and_none_that_is_too_old(counts in proptest::collection::vec(0..2000_u64, 0..400)) {
-            let (mut window, mut seen, mut highest) = (Window::default(), BTreeSet::new(), 0);
-            for count in counts {
-                let known = count + WIDTH > highest || seen.is_empty();
-                prop_assert_eq!(window.accept(count), known && !seen.contains(&count));
-                if known {
-                    seen.insert(count);
-                    highest = highest.max(count);
+        fn rejects_duplicate_and_too_old_packets(sequences in proptest::collection::vec(0..2000_u64, 0..400)) {
+            let mut window = Window::default();
+            let mut seen = BTreeSet::new();
+            let mut highest = 0;
+            for sequence in sequences {
+                let in_window = sequence + WIDTH > highest || seen.is_empty();
+                prop_assert_eq!(window.accept(sequence), in_window && !seen.contains(&sequence));
+                if in_window {
+                    seen.insert(sequence);
+                    highest = highest.max(sequence);
                 }
             }
         }

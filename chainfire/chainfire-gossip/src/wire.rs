@@ -1,15 +1,15 @@
-//! Reading and writing bytes that came from or go to the network: bounded, and never a panic.
+//! Bounds-checked wire encoding primitives. They never panic.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use bytes::BufMut;
 
-/// The bytes are not what they should be. Which byte is of no interest: the packet is dropped and counted.
+/// A decoding error. It has no details, because the packet is only dropped and counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed packet")]
 pub(crate) struct Malformed;
 
-/// What is left to read.
+/// A cursor over the unread bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
@@ -51,13 +51,13 @@ impl<'a> Reader<'a> {
         Ok(SocketAddr::new(ip, self.u16()?))
     }
 
-    /// Text of at most 255 bytes.
+    /// Reads a length-prefixed string of at most 255 bytes.
     pub(crate) fn text(&mut self) -> Result<&'a str, Malformed> {
         let length = usize::from(self.u8()?);
         std::str::from_utf8(self.take(length)?).map_err(|_utf8| Malformed)
     }
 
-    /// Nothing may be left.
+    /// Fails if unread bytes remain.
     pub(crate) fn end(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
     }
@@ -82,7 +82,7 @@ pub(crate) fn put_addr(out: &mut impl BufMut, addr: SocketAddr) {
     out.put_u16(addr.port());
 }
 
-/// Writes text of at most 255 bytes; more is cut at 255, which no validated value reaches.
+/// Writes a length-prefixed string, truncated to 255 bytes. Validated values are always shorter.
 pub(crate) fn put_text(out: &mut impl BufMut, text: &str) {
     let length = u8::try_from(text.len()).unwrap_or(u8::MAX);
     out.put_u8(length);
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_they_were_written() {
+    fn addresses_round_trip() {
         for addr in ["10.0.0.1:7946", "[fe80::1]:1"] {
             let addr = addr.parse::<SocketAddr>().unwrap();
             let mut bytes = Vec::new();
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_is_malformed() {
+    fn truncated_and_invalid_input_is_malformed() {
         assert_eq!(Reader(&[4, 10, 0]).addr(), Err(Malformed));
         assert_eq!(Reader(&[5]).addr(), Err(Malformed));
         assert_eq!(Reader(&[3, b'a']).text(), Err(Malformed));

@@ -1,12 +1,12 @@
-//! A judge before a registry of one service.
+//! Tests the failure confirmer against a registry with one service.
 
 use super::*;
 
 const NODE: NodeId = NodeId(1);
 
-/// A judge, what is committed, and the time.
+/// A confirmer with simulated committed state and a fake clock.
 struct FailureDetector {
-    judge: FailureConfirmer,
+    confirmer: FailureConfirmer,
     census: Census,
     down: BTreeSet<NodeId>,
     now: Duration,
@@ -16,22 +16,22 @@ impl FailureDetector {
     fn new(instances: u64) -> Self {
         let census = Census::from([("flashdns".to_owned(), (1..=instances).map(NodeId).collect())]);
         Self {
-            judge: FailureConfirmer::new(Rules::default()),
+            confirmer: FailureConfirmer::new(Rules::default()),
             census,
             down: BTreeSet::new(),
             now: Duration::ZERO,
         }
     }
 
-    /// Goes on until something other than a question comes up, while `node`s that `live` names answer at once.
+    /// Runs until the confirmer returns a step other than a probe. Nodes in `live` respond immediately.
     fn until_verdict(&mut self, live: &[NodeId]) -> Option<Step> {
         for _ in 0..2000 {
-            for step in self.judge.step(self.now, &self.census, &self.down) {
+            for step in self.confirmer.step(self.now, &self.census, &self.down) {
                 match step {
-                    Step::Ask(question) if live.contains(&question.node) => {
-                        self.judge.answered(self.now, question)
+                    Step::Ask(probe) if live.contains(&probe.node) => {
+                        self.confirmer.answered(self.now, probe)
                     }
-                    Step::Ask(question) => self.judge.silent(self.now, question),
+                    Step::Ask(probe) => self.confirmer.silent(self.now, probe),
                     verdict => return Some(verdict),
                 }
             }
@@ -42,21 +42,21 @@ impl FailureDetector {
 }
 
 #[test]
-fn node_that_answers_once_is_not_condemned_and_is_looked_at_again() {
+fn responsive_node_stays_up_and_is_rechecked() {
     let mut detector = FailureDetector::new(3);
-    detector.judge.hint(detector.now, NODE);
+    detector.confirmer.hint(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[NODE]), None);
     assert_eq!(
         detector.until_verdict(&[]),
         Some(Step::Propose(NODE, Verdict::Failed)),
-        "gossip still doubts it"
+        "the failure hint is still open"
     );
 }
 
 #[test]
-fn proposal_is_made_again_until_it_is_committed_and_taken_back_when_the_node_answers() {
+fn verdict_is_reproposed_until_committed_and_cleared_on_recovery() {
     let mut detector = FailureDetector::new(3);
-    detector.judge.hint(detector.now, NODE);
+    detector.confirmer.hint(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[]), Some(Step::Propose(NODE, Verdict::Failed)));
     detector.now += Duration::from_millis(1);
     assert_eq!(detector.until_verdict(&[]), Some(Step::Propose(NODE, Verdict::Failed)));
@@ -65,38 +65,38 @@ fn proposal_is_made_again_until_it_is_committed_and_taken_back_when_the_node_ans
     assert_eq!(detector.until_verdict(&[NODE]), Some(Step::Propose(NODE, Verdict::Alive)));
     detector.down.clear();
     assert_eq!(detector.until_verdict(&[]), None);
-    assert!(detector.judge.cases.is_empty());
+    assert!(detector.confirmer.cases.is_empty());
 }
 
 #[test]
-fn node_that_returns_before_its_verdict_is_committed_is_not_condemned_again() {
+fn recovery_before_commit_stops_reproposal() {
     let mut detector = FailureDetector::new(3);
-    detector.judge.hint(detector.now, NODE);
+    detector.confirmer.hint(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[]), Some(Step::Propose(NODE, Verdict::Failed)));
-    detector.judge.returned(detector.now, NODE);
+    detector.confirmer.returned(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[]), None);
     detector.down.insert(NODE);
     assert_eq!(
         detector.until_verdict(&[NODE]),
         Some(Step::Propose(NODE, Verdict::Alive)),
-        "the proposal came through"
+        "the stale verdict was committed and must be cleared"
     );
 }
 
 #[test]
-fn nobody_is_condemned_unasked_whatever_the_rules() {
+fn node_is_probed_at_least_once_with_zero_settings() {
     let mut detector = FailureDetector::new(3);
-    detector.judge =
+    detector.confirmer =
         FailureConfirmer::new(Rules { questions: 0, again_after: Duration::ZERO, ..Rules::default() });
-    detector.judge.hint(detector.now, NODE);
+    detector.confirmer.hint(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[NODE]), None);
     assert_eq!(detector.until_verdict(&[]), Some(Step::Propose(NODE, Verdict::Failed)));
 }
 
 #[test]
-fn half_of_a_service_stays_however_many_are_silent() {
+fn at_most_half_of_a_service_is_marked_down() {
     let mut detector = FailureDetector::new(4);
-    (1..=4).for_each(|node| detector.judge.hint(detector.now, NodeId(node)));
+    (1..=4).for_each(|node| detector.confirmer.hint(detector.now, NodeId(node)));
     for _ in 0..30 {
         if let Some(Step::Propose(node, Verdict::Failed)) = detector.until_verdict(&[]) {
             detector.down.insert(node);
@@ -106,53 +106,53 @@ fn half_of_a_service_stays_however_many_are_silent() {
 }
 
 #[test]
-fn question_whose_end_was_noticed_late_does_not_count() {
+fn late_timeout_is_ignored() {
     let mut detector = FailureDetector::new(3);
-    detector.judge.hint(detector.now, NODE);
+    detector.confirmer.hint(detector.now, NODE);
     for _ in 0..100 {
-        for step in detector.judge.step(detector.now, &detector.census, &detector.down) {
-            let Step::Ask(question) = step else { panic!("{step:?}") };
-            detector.judge.silent(detector.now + Duration::from_secs(5), question);
+        for step in detector.confirmer.step(detector.now, &detector.census, &detector.down) {
+            let Step::Ask(probe) = step else { panic!("{step:?}") };
+            detector.confirmer.silent(detector.now + Duration::from_secs(5), probe);
         }
         detector.now += Duration::from_secs(5);
     }
 }
 
 #[test]
-fn new_judge_takes_over_what_is_committed() {
+fn new_confirmer_resumes_from_committed_state() {
     let mut detector = FailureDetector::new(3);
     detector.down.insert(NODE);
     assert_eq!(detector.until_verdict(&[NODE]), Some(Step::Propose(NODE, Verdict::Alive)));
 }
 
 #[test]
-fn nobody_asks_after_a_node_that_is_of_no_interest() {
+fn forgotten_node_is_not_probed() {
     let mut detector = FailureDetector::new(3);
-    detector.judge.hint(detector.now, NODE);
-    detector.judge.forget(NODE);
-    assert_eq!(detector.judge.step_at(), None);
+    detector.confirmer.hint(detector.now, NODE);
+    detector.confirmer.forget(NODE);
+    assert_eq!(detector.confirmer.step_at(), None);
 }
 
 #[test]
-fn farewell_needs_no_proof() {
+fn graceful_leave_needs_no_confirmation() {
     let mut detector = FailureDetector::new(1);
-    detector.judge.left(detector.now, NODE);
+    detector.confirmer.left(detector.now, NODE);
     assert_eq!(detector.until_verdict(&[NODE]), Some(Step::Propose(NODE, Verdict::Left)));
 }
 
 #[test]
-fn node_that_flaps_is_kept_down_for_longer() {
+fn flapping_node_stays_down_longer() {
     let mut detector = FailureDetector::new(3);
     let flap = |detector: &mut FailureDetector| {
-        detector.judge.hint(detector.now, NODE);
+        detector.confirmer.hint(detector.now, NODE);
         assert_eq!(detector.until_verdict(&[]), Some(Step::Propose(NODE, Verdict::Failed)));
         detector.down.insert(NODE);
         let failed_at = detector.now;
         while detector.until_verdict(&[NODE]) != Some(Step::Propose(NODE, Verdict::Alive)) {}
         detector.down.clear();
-        detector.judge.step(detector.now, &detector.census, &detector.down);
+        detector.confirmer.step(detector.now, &detector.census, &detector.down);
         detector.now - failed_at
     };
-    let times = (0..4).map(|_| flap(&mut detector)).collect::<Vec<_>>();
-    assert!(times[2] < Duration::from_secs(2) && times[3] > Duration::from_secs(20), "{times:?}");
+    let downtimes = (0..4).map(|_| flap(&mut detector)).collect::<Vec<_>>();
+    assert!(downtimes[2] < Duration::from_secs(2) && downtimes[3] > Duration::from_secs(20), "{downtimes:?}");
 }

@@ -11,7 +11,7 @@ use crate::{
     roster::Member,
 };
 
-/// All nodes but this one, as they were after the last event.
+/// A snapshot of all other nodes, taken after the last event.
 pub type Members = Arc<Vec<Member>>;
 
 #[derive(Debug)]
@@ -22,29 +22,29 @@ pub(super) enum Command {
 
 #[derive(Debug)]
 pub(super) enum KeyChange {
-    Show,
+    List,
     Add(Key),
     Use(KeyId),
     Remove(KeyId),
 }
 
-/// The node does not run any more.
+/// The gossip node has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("gossip has stopped")]
 pub struct Stopped;
 
-/// Why the keys are as they were.
+/// An error from a keyring operation. The keys are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    /// The ring refused.
+    /// The keyring rejected the change.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
-    /// Nobody was there to ask.
+    /// The gossip node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
-/// A running node, from outside. Clones are of the same node.
+/// A handle to a running gossip node. Clones refer to the same node.
 #[derive(Clone, Debug)]
 pub struct Handle {
     commands: mpsc::Sender<Command>,
@@ -61,63 +61,65 @@ impl Handle {
         Self { commands, members, identity }
     }
 
-    /// Who the node is at present: it goes on as its next life when it was declared dead, or had lived before.
+    /// The node's current identity. Its generation increases when the node is declared dead or peers remember
+    /// a later generation.
     pub fn identity(&self) -> Identity {
         *self.identity.borrow()
     }
 
-    /// The members now, and whenever they change.
+    /// Subscribes to the member list.
     pub fn members(&self) -> watch::Receiver<Members> {
         self.members.clone()
     }
 
-    /// Changes what the node says about itself.
+    /// Replaces the node's metadata.
     ///
     /// # Errors
-    /// When the node has stopped.
+    /// If the node has stopped.
     pub async fn set_metadata(&self, metadata: Metadata) -> Result<(), Stopped> {
-        self.command(|done| Command::SetMetadata(metadata, done)).await
+        self.command(|reply_tx| Command::SetMetadata(metadata, reply_tx)).await
     }
 
-    /// The keys' names; the one that seals comes first.
+    /// Returns the key IDs, starting with the primary (encrypting) key.
     ///
     /// # Errors
-    /// When the node has stopped.
+    /// If the node has stopped.
     pub async fn keys(&self) -> Result<Vec<KeyId>, KeyError> {
-        self.change_keys(KeyChange::Show).await
+        self.change_keys(KeyChange::List).await
     }
 
-    /// Opens what is sealed with this key as well. The first of three rounds over all nodes.
+    /// Accepts packets encrypted with `key`. This is step 1 of a key rotation; complete each of the three
+    /// steps on all nodes before the next.
     ///
     /// # Errors
-    /// When the ring is full, or the node has stopped.
+    /// If the keyring is full or the node has stopped.
     pub async fn add_key(&self, key: Key) -> Result<Vec<KeyId>, KeyError> {
         self.change_keys(KeyChange::Add(key)).await
     }
 
-    /// Seals with this key. The second round.
+    /// Makes a key the primary key, used for encryption. This is step 2 of a key rotation.
     ///
     /// # Errors
-    /// When the ring has no such key, or the node has stopped.
+    /// If the key is unknown or the node has stopped.
     pub async fn use_key(&self, id: KeyId) -> Result<Vec<KeyId>, KeyError> {
         self.change_keys(KeyChange::Use(id)).await
     }
 
-    /// Refuses what is sealed with this key. The last round.
+    /// Stops accepting packets encrypted with a key. This is step 3 of a key rotation.
     ///
     /// # Errors
-    /// When the ring has no such key or seals with it, or the node has stopped.
+    /// If the key is unknown or primary, or the node has stopped.
     pub async fn remove_key(&self, id: KeyId) -> Result<Vec<KeyId>, KeyError> {
         self.change_keys(KeyChange::Remove(id)).await
     }
 
     async fn change_keys(&self, change: KeyChange) -> Result<Vec<KeyId>, KeyError> {
-        Ok(self.command(|done| Command::ChangeKeys(change, done)).await??)
+        Ok(self.command(|reply_tx| Command::ChangeKeys(change, reply_tx)).await??)
     }
 
     async fn command<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Result<T, Stopped> {
-        let (done, outcome) = oneshot::channel();
-        self.commands.send(command(done)).await.map_err(|_closed| Stopped)?;
-        outcome.await.map_err(|_dropped| Stopped)
+        let (reply_tx, reply_rx) = oneshot::channel();
+        self.commands.send(command(reply_tx)).await.map_err(|_closed| Stopped)?;
+        reply_rx.await.map_err(|_dropped| Stopped)
     }
 }

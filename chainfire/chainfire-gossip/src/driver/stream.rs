@@ -1,4 +1,5 @@
-//! Packets over TCP, each behind its length. A stream lives for half a second: what takes longer answers no probe.
+//! Length-prefixed packets over TCP. A stream is closed after half a second, because a later ack would miss
+//! the probe deadline.
 
 use std::{io, time::Duration};
 
@@ -10,42 +11,46 @@ use tokio::{
 
 use crate::{frame::PACKET_BYTES_MAX, outbox::Packet};
 
-/// How long a stream may take over everything.
+/// Maximum lifetime of a stream.
 const STREAM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Packets of a stream, at most: a probe or its answer, a challenge, and the same again.
+/// Maximum number of packets read from a stream: enough for a probe or ack, a challenge, and their retries.
 const PACKETS_MAX: usize = 8;
 
-/// A packet that came over a stream, and where its answers go.
+/// A packet received over TCP, with a channel for the replies.
 #[derive(Debug)]
 pub(super) struct Delivery {
     pub(super) packet: Vec<u8>,
     pub(super) replies: oneshot::Sender<Vec<Vec<u8>>>,
 }
 
-/// Opens a stream for a packet.
-pub(super) async fn dial(packet: Packet, deliver: mpsc::Sender<Delivery>) {
+/// Connects to the packet's destination and sends it.
+pub(super) async fn dial(packet: Packet, delivery_tx: mpsc::Sender<Delivery>) {
     match tokio::time::timeout(STREAM_TIMEOUT, TcpStream::connect(packet.to)).await {
-        Ok(Ok(stream)) => converse(stream, Some(packet.bytes), deliver).await,
+        Ok(Ok(stream)) => serve_stream(stream, Some(packet.bytes), delivery_tx).await,
         Ok(Err(error)) => tracing::debug!(to = %packet.to, %error, "no gossip stream"),
         Err(_elapsed) => tracing::debug!(to = %packet.to, "no gossip stream in time"),
     }
 }
 
-/// Sends `first` and hands what comes in to the core, until either side has had enough.
-pub(super) async fn converse(stream: TcpStream, first: Option<Vec<u8>>, deliver: mpsc::Sender<Delivery>) {
-    match tokio::time::timeout(STREAM_TIMEOUT, talk(stream, first, deliver)).await {
+/// Sends `first`, then forwards incoming packets to the core until the stream closes or times out.
+pub(super) async fn serve_stream(
+    stream: TcpStream,
+    first: Option<Vec<u8>>,
+    delivery_tx: mpsc::Sender<Delivery>,
+) {
+    match tokio::time::timeout(STREAM_TIMEOUT, exchange_packets(stream, first, delivery_tx)).await {
         Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
             tracing::debug!(%error, "a gossip stream broke");
         }
-        // The other side closed, or the time is over: that is how streams end.
+        // EOF and timeout are the normal ways for a stream to end.
         _ => {}
     }
 }
 
-async fn talk(
+async fn exchange_packets(
     mut stream: TcpStream,
     first: Option<Vec<u8>>,
-    deliver: mpsc::Sender<Delivery>,
+    delivery_tx: mpsc::Sender<Delivery>,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     if let Some(packet) = first {
@@ -53,10 +58,10 @@ async fn talk(
     }
     for _ in 0..PACKETS_MAX {
         let packet = read(&mut stream).await?;
-        let (replies, answered) = oneshot::channel();
-        // Neither fails while the node runs.
-        let Ok(()) = deliver.send(Delivery { packet, replies }).await else { break };
-        for reply in answered.await.unwrap_or_default() {
+        let (replies, replies_rx) = oneshot::channel();
+        // Neither channel closes while the node is running.
+        let Ok(()) = delivery_tx.send(Delivery { packet, replies }).await else { break };
+        for reply in replies_rx.await.unwrap_or_default() {
             write(&mut stream, &reply).await?;
         }
     }

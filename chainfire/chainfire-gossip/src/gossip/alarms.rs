@@ -12,24 +12,24 @@ use crate::{
     outbox::{Outbox, Packet, Path},
 };
 
-/// What is due at a time.
+/// A timer event.
 #[derive(Debug)]
 pub(super) enum Alarm {
     Swim(Timer<Identity>),
-    /// Look who is suspected, and ask who has not told about itself.
+    /// Check suspicions and request missing metadata.
     Tick,
     Join,
 }
 
 impl Gossip {
-    /// When [`wake`](Gossip::wake) is to be called; earlier does no harm.
+    /// When [`wake`](Gossip::wake) is next due. Calling it earlier is harmless.
     pub fn wake_at(&self) -> Option<Duration> {
         self.timers.next_at()
     }
 
-    /// Does what is due.
+    /// Handles all expired timers.
     pub fn wake(&mut self, now: Duration, out: &mut Outbox) {
-        self.notice_stall(now);
+        self.detect_stall(now);
         while let Some(alarm) = self.timers.pop_due(now) {
             match alarm {
                 Alarm::Swim(timer) => self.swim_timer(now, timer, out),
@@ -39,12 +39,12 @@ impl Gossip {
         }
     }
 
-    /// A node that stood still has missed answers and judges nobody by it.
-    pub(super) fn notice_stall(&mut self, now: Duration) {
-        let bound = self.config.probe_timeout;
-        if let Some(late) = self.timers.notice_stall(now, bound, bound) {
-            let periods = late.as_millis() / self.config.probe_period.as_millis().max(1);
-            self.health.worse(u32::try_from(periods).unwrap_or(u32::MAX).saturating_add(1));
+    /// Detects a stall of this process, so that acks missed during it do not count against other nodes.
+    pub(super) fn detect_stall(&mut self, now: Duration) {
+        let threshold = self.config.probe_timeout;
+        if let Some(delay) = self.timers.detect_stall(now, threshold, threshold) {
+            let periods = delay.as_millis() / self.config.probe_period.as_millis().max(1);
+            self.health.degrade(u32::try_from(periods).unwrap_or(u32::MAX).saturating_add(1));
             self.metrics.stalls.inc();
         }
     }
@@ -53,14 +53,16 @@ impl Gossip {
         if let Timer::SendIndirectProbe { probed_id, .. } = &timer {
             self.probe_over_tcp(now, *probed_id, out);
         }
-        let handled = self.swim.handle_timer(timer, &mut self.effects);
-        self.settle(now, handled, None, out);
+        let result = self.swim.handle_timer(timer, &mut self.effects);
+        self.apply_effects(now, result, None, out);
     }
 
-    /// The target did not answer by UDP. While others are asked to probe it, it is asked over TCP.
+    /// Probes a target over TCP, alongside the indirect probes, after it failed to ack over UDP.
     fn probe_over_tcp(&mut self, now: Duration, target: Identity, out: &mut Outbox) {
-        let waiting = |probe: &&super::Probe| probe.target == target && !probe.answered;
-        let Some(ping) = self.probe.as_ref().filter(waiting).map(|probe| probe.ping.clone()) else { return };
+        let is_pending = |probe: &&super::Probe| probe.target == target && !probe.acked;
+        let Some(ping) = self.probe.as_ref().filter(is_pending).map(|probe| probe.ping.clone()) else {
+            return;
+        };
         let Some(bytes) = self.link.seal(now, target.addr, Body::Swim(&ping), &[]) else { return };
         self.metrics.fallbacks.inc();
         out.dials.push(Packet { to: target.addr, bytes });
@@ -69,20 +71,20 @@ impl Gossip {
     fn tick(&mut self, now: Duration, out: &mut Outbox) {
         self.timers.schedule(now, self.config.gossip_period, Alarm::Tick);
         if self.leaving {
-            let told = self.swim.gossip(&mut self.effects);
-            self.settle(now, told, None, out);
+            let result = self.swim.gossip(&mut self.effects);
+            self.apply_effects(now, result, None, out);
             return;
         }
         let suspects = self.suspects();
         self.scan(&suspects, out);
-        self.doubt(now, &suspects, out);
+        self.notify_suspects(now, &suspects, out);
         self.rescale();
-        for addr in self.roster.ask(now) {
-            self.send(now, addr, Path::Datagram, Body::AskMetadata, out);
+        for addr in self.roster.due_metadata_requests(now) {
+            self.send(now, addr, Path::Datagram, Body::MetadataRequest, out);
         }
     }
 
-    /// Who is suspected, in which incarnation.
+    /// The suspected members and their incarnations.
     pub(super) fn suspects(&self) -> BTreeSet<(Identity, u16)> {
         let suspects = self.swim.iter_membership_state().filter(|member| member.state() == State::Suspect);
         suspects.map(|member| (*member.id(), member.incarnation())).collect()
@@ -90,49 +92,65 @@ impl Gossip {
 
     fn scan(&mut self, suspects: &BTreeSet<(Identity, u16)>, out: &mut Outbox) {
         let suspected = suspects.iter().map(|(identity, _)| *identity).collect::<BTreeSet<_>>();
-        let known = |addr| self.swim.iter_membership_state().any(|member| member.id().addr == addr);
-        out.events.extend(self.roster.scan(&suspected, known));
+        let is_known = |addr| self.swim.iter_membership_state().any(|member| member.id().addr == addr);
+        out.events.extend(self.roster.scan(&suspected, is_known));
     }
 
-    /// Tells those whom we suspected, in case nobody else's gossip reaches them (Lifeguard's buddy system, §3.3).
+    /// Notifies this node's suspects directly, in case gossip does not reach them (Lifeguard's buddy system,
+    /// §3.3).
     ///
-    /// foca leaves the end of a suspicion to whoever raised it, and a piece of news may miss a node. So a suspicion of
-    /// others that stays open for longer than it should becomes ours, and when it is not refuted then, we end it.
-    pub(super) fn doubt(&mut self, now: Duration, suspects: &BTreeSet<(Identity, u16)>, out: &mut Outbox) {
-        let lived = self.timers.lived(now);
+    /// In foca only the node that raised a suspicion ends it, and that update can be lost. So this node
+    /// adopts another node's overdue suspicion, and declares the member down if it is still not refuted.
+    pub(super) fn notify_suspects(
+        &mut self,
+        now: Duration,
+        suspects: &BTreeSet<(Identity, u16)>,
+        out: &mut Outbox,
+    ) {
+        let active_time = self.timers.active_time(now);
         self.suspected_since.retain(|suspect, _| suspects.contains(suspect));
-        self.doubted.retain(|identity| suspects.iter().any(|(suspect, _)| suspect == identity));
-        let patience = self.health.stretch(self.config.suspicion_of(self.swim.num_members() + 1));
+        self.own_suspects.retain(|identity| suspects.iter().any(|(suspect, _)| suspect == identity));
+        let suspicion_timeout =
+            self.health.stretch(self.config.suspicion_timeout(self.swim.num_members() + 1));
         for (identity, incarnation) in suspects {
-            let since = self.suspected_since.entry((*identity, *incarnation)).or_insert(lived);
-            let open_for = lived.saturating_sub(*since);
-            if open_for >= patience * 3 {
-                self.give_up(now, *identity, *incarnation, out);
-            } else if open_for >= patience * 3 / 2 || self.doubted.contains(identity) {
-                let (generation, incarnation) = (identity.generation, *incarnation);
-                self.send(now, identity.addr, Path::Datagram, Body::Doubt { generation, incarnation }, out);
+            let since = self.suspected_since.entry((*identity, *incarnation)).or_insert(active_time);
+            let open_for = active_time.saturating_sub(*since);
+            if open_for >= suspicion_timeout * 3 {
+                self.declare_down(now, *identity, *incarnation, out);
+            } else if open_for >= suspicion_timeout * 3 / 2 || self.own_suspects.contains(identity) {
+                let generation = identity.generation;
+                let incarnation = *incarnation;
+                self.send(
+                    now,
+                    identity.addr,
+                    Path::Datagram,
+                    Body::Suspicion { generation, incarnation },
+                    out,
+                );
             }
         }
     }
 
-    fn give_up(&mut self, now: Duration, identity: Identity, incarnation: u16, out: &mut Outbox) {
+    fn declare_down(&mut self, now: Duration, identity: Identity, incarnation: u16, out: &mut Outbox) {
         let down = std::iter::once(foca::Member::new(identity, incarnation, State::Down));
-        let applied = self.swim.apply_many(down, true, &mut self.effects);
-        self.settle(now, applied, None, out);
+        let result = self.swim.apply_many(down, true, &mut self.effects);
+        self.apply_effects(now, result, None, out);
     }
 
-    /// A larger cluster needs more time for a refutation and more tellings of a piece of news.
+    /// Adapts foca to the cluster size: larger clusters need a longer suspicion timeout and more
+    /// retransmissions.
     fn rescale(&mut self) {
         let nodes = self.swim.num_members() + 1;
         if nodes.ilog2() != self.scale {
             self.scale = nodes.ilog2();
-            let set = self.swim.set_config(self.config.swim(nodes));
-            self.check(set);
+            let result = self.swim.set_config(self.config.foca_config(nodes));
+            self.record_swim_error(result);
         }
     }
 
-    /// A node that knows nobody asks all seeds, again and again: one packet may be lost. One that knows others asks a
-    /// seed that is not among them now and then, lest two halves of a cluster never meet.
+    /// A node without members announces itself to all seeds repeatedly, because packets can be lost. A joined
+    /// node occasionally announces itself to a seed that is not a member, so that two halves of a cluster
+    /// merge.
     pub(super) fn join(&mut self, now: Duration, out: &mut Outbox) {
         self.timers.schedule(now, self.config.join_period, Alarm::Join);
         if self.leaving {
@@ -148,15 +166,16 @@ impl Gossip {
     }
 
     fn announce_to_missing(&mut self, now: Duration, out: &mut Outbox) {
-        let there = self.swim.iter_members().map(|member| member.id().addr).collect::<BTreeSet<_>>();
-        let missing = self.seeds.iter().filter(|seed| !there.contains(seed)).copied().collect::<Vec<_>>();
+        let member_addrs = self.swim.iter_members().map(|member| member.id().addr).collect::<BTreeSet<_>>();
+        let missing =
+            self.seeds.iter().filter(|seed| !member_addrs.contains(seed)).copied().collect::<Vec<_>>();
         if let Some(seed) = missing.choose(&mut self.rng) {
             self.announce(now, *seed, out);
         }
     }
 
     pub(super) fn announce(&mut self, now: Duration, to: std::net::SocketAddr, out: &mut Outbox) {
-        let announced = self.swim.announce(Identity::unknown(to), &mut self.effects);
-        self.settle(now, announced, None, out);
+        let result = self.swim.announce(Identity::unknown(to), &mut self.effects);
+        self.apply_effects(now, result, None, out);
     }
 }

@@ -13,54 +13,61 @@ use crate::{
 };
 
 impl Gossip {
-    /// Does what a call of foca left to do. What goes to `answer_to` goes back by the stream it came from.
-    pub(super) fn settle(
+    /// Applies the effects of a foca call. Packets for `reply_to` are sent on the TCP stream that is being
+    /// handled.
+    pub(super) fn apply_effects(
         &mut self,
         now: Duration,
         outcome: Result<(), foca::Error>,
-        answer_to: Option<SocketAddr>,
+        reply_to: Option<SocketAddr>,
         out: &mut Outbox,
     ) {
-        self.check(outcome);
-        while let Some((after, timer)) = self.effects.to_schedule() {
-            self.schedule(now, after, timer);
+        self.record_swim_error(outcome);
+        while let Some((delay, timer)) = self.effects.to_schedule() {
+            self.schedule(now, delay, timer);
         }
-        while let Some(note) = self.effects.to_notify() {
-            self.note(now, note, answer_to, out);
+        while let Some(notification) = self.effects.to_notify() {
+            self.handle_notification(now, notification, reply_to, out);
         }
-        self.gauge();
+        self.update_gauges();
     }
 
-    /// A node that is unwell takes longer to judge.
-    fn schedule(&mut self, now: Duration, after: Duration, timer: Timer<Identity>) {
-        let after = match timer {
+    /// Schedules a foca timer. Failure detection timers are stretched while local health is poor.
+    fn schedule(&mut self, now: Duration, delay: Duration, timer: Timer<Identity>) {
+        let delay = match timer {
             Timer::ProbeRandomMember(_)
             | Timer::SendIndirectProbe { .. }
-            | Timer::ChangeSuspectToDown { .. } => self.health.stretch(after),
-            _ => after,
+            | Timer::ChangeSuspectToDown { .. } => self.health.stretch(delay),
+            _ => delay,
         };
-        self.timers.schedule(now, after, Alarm::Swim(timer));
+        self.timers.schedule(now, delay, Alarm::Swim(timer));
     }
 
-    fn note(&mut self, now: Duration, note: Note<Identity>, answer_to: Option<SocketAddr>, out: &mut Outbox) {
-        match note {
-            Note::DataSent(header) => self.transmit(now, &header, answer_to, out),
-            Note::DataReceived(header) => self.heard(now, &header),
+    fn handle_notification(
+        &mut self,
+        now: Duration,
+        notification: Note<Identity>,
+        reply_to: Option<SocketAddr>,
+        out: &mut Outbox,
+    ) {
+        match notification {
+            Note::DataSent(header) => self.transmit(now, &header, reply_to, out),
+            Note::DataReceived(header) => self.record_ack(now, &header),
             Note::ProbeFailed(_, target) => self.probe_failed(target),
-            Note::MemberUp(identity) => out.events.extend(self.roster.up(identity)),
-            Note::MemberDown(identity) => out.events.extend(self.roster.down(identity)),
-            Note::Rename(before, after) => self.renamed(before, after, out),
-            Note::Rejoin(_) => self.tell_own(),
-            // The join alarm looks by itself whether anybody is there.
+            Note::MemberUp(identity) => out.events.extend(self.roster.mark_up(identity)),
+            Note::MemberDown(identity) => out.events.extend(self.roster.mark_down(identity)),
+            Note::Rename(before, after) => self.handle_rename(before, after, out),
+            Note::Rejoin(_) => self.broadcast_own_metadata(),
+            // The join timer checks for an empty member list itself.
             Note::Active | Note::Idle | Note::Defunct => {}
         }
     }
 
-    fn renamed(&mut self, before: Identity, after: Identity, out: &mut Outbox) {
-        let is_up = self.swim.iter_members().any(|member| *member.id() == after);
-        // When the one before was down, foca tells of the one after by a note of its own.
-        let was_up = self.roster.get(before.node).is_some_and(crate::Member::is_active);
-        let events: Vec<Event> = self.roster.renamed(before, after, is_up && was_up);
+    fn handle_rename(&mut self, old: Identity, new: Identity, out: &mut Outbox) {
+        let is_up = self.swim.iter_members().any(|member| *member.id() == new);
+        // If the old identity was down, foca reports the new one in a separate notification.
+        let was_up = self.roster.get(old.node).is_some_and(crate::Member::is_active);
+        let events: Vec<Event> = self.roster.replace_identity(old, new, is_up && was_up);
         out.events.extend(events);
     }
 
@@ -68,27 +75,27 @@ impl Gossip {
         &mut self,
         now: Duration,
         header: &Header<Identity>,
-        answer_to: Option<SocketAddr>,
+        reply_to: Option<SocketAddr>,
         out: &mut Outbox,
     ) {
-        // foca queues the bytes just before it tells of them.
+        // foca queues the packet just before the `DataSent` notification.
         let Some((to, swim)) = self.effects.to_send() else { return };
         if header.src_incarnation > self.incarnation {
-            // We had to refute: somebody did not hear us.
-            self.health.worse(1);
+            // This node had to refute a suspicion, so a peer could not reach it.
+            self.health.degrade(1);
         }
         self.incarnation = header.src_incarnation;
         if let Message::Ping(number) = header.message {
             let ping = swim.clone();
             self.probe =
-                Some(Probe { target: to, number, sent_at: now, answered: false, heard: false, ping });
+                Some(Probe { target: to, number, sent_at: now, acked: false, received_any: false, ping });
         }
-        let path = if answer_to == Some(to.addr) { Path::Stream } else { Path::Datagram };
+        let path = if reply_to == Some(to.addr) { Path::Stream } else { Path::Datagram };
         self.send(now, to.addr, path, Body::Swim(&swim), out);
     }
 
-    fn heard(&mut self, now: Duration, header: &Header<Identity>) {
-        let Some(probe) = self.probe.as_mut().filter(|probe| !probe.answered) else { return };
+    fn record_ack(&mut self, now: Duration, header: &Header<Identity>) {
+        let Some(probe) = self.probe.as_mut().filter(|probe| !probe.acked) else { return };
         let direct = match header.message {
             Message::Ack(number) if number == probe.number && header.src == probe.target => true,
             Message::ForwardedAck { origin, probe_number }
@@ -98,23 +105,23 @@ impl Gossip {
             }
             _ => return,
         };
-        probe.answered = true;
+        probe.acked = true;
         if direct {
             self.metrics.probe_seconds.observe(now.saturating_sub(probe.sent_at).as_secs_f64());
         }
-        self.health.better();
+        self.health.improve();
     }
 
-    /// When not even others were heard, it is more likely that we are deaf.
+    /// If no packet at all arrived during the probe, the fault is more likely local.
     fn probe_failed(&mut self, target: Identity) {
         self.metrics.probes_failed.inc();
-        self.doubted.insert(target);
-        if self.probe.as_ref().is_some_and(|probe| !probe.heard) {
-            self.health.worse(1);
+        self.own_suspects.insert(target);
+        if self.probe.as_ref().is_some_and(|probe| !probe.received_any) {
+            self.health.degrade(1);
         }
     }
 
-    fn gauge(&self) {
+    fn update_gauges(&self) {
         self.metrics.unwellness.set(self.health.score().into());
         self.metrics.members.set(i64::try_from(self.swim.num_members() + 1).unwrap_or(i64::MAX));
     }

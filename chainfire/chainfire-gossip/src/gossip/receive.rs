@@ -1,4 +1,4 @@
-//! Packets that come in.
+//! Handles incoming packets.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -9,69 +9,71 @@ use crate::{
     codec,
     frame::{Body, Frame, Record},
     identity::Identity,
-    link::Refusal,
+    link::PacketError,
     outbox::{Outbox, Path},
     wire::Reader,
 };
 
-/// After it went on as a later life because a peer said so, a node believes no other such word for this long: two nodes
-/// that were given one id would otherwise outbid each other without end.
-const OUTLIVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Minimum interval between generation bumps triggered by peers. Without it, two nodes with the same ID would
+/// outbid each other forever.
+const GENERATION_BUMP_COOLDOWN: Duration = Duration::from_secs(1);
 
 impl Gossip {
-    /// Takes a packet.
+    /// Processes an incoming packet.
     pub fn receive(&mut self, now: Duration, packet: &[u8], path: Path, out: &mut Outbox) {
-        self.notice_stall(now);
-        let mut text = std::mem::take(&mut self.scratch);
-        match self.link.open(now, packet, &mut text) {
-            Ok(frame) => self.take(now, &frame, path, out),
-            Err(refusal) => self.refuse(now, refusal, path, out),
+        self.detect_stall(now);
+        let mut plaintext = std::mem::take(&mut self.scratch);
+        match self.link.open(now, packet, &mut plaintext) {
+            Ok(frame) => self.handle_frame(now, &frame, path, out),
+            Err(error) => self.handle_rejected_packet(now, error, path, out),
         }
-        self.scratch = text;
+        self.scratch = plaintext;
     }
 
-    fn refuse(&mut self, now: Duration, refusal: Refusal, path: Path, out: &mut Outbox) {
-        match refusal {
-            Refusal::Oversized | Refusal::Malformed(_) => self.metrics.malformed.inc(),
-            Refusal::Foreign => self.metrics.foreign.inc(),
-            Refusal::Replayed => self.metrics.replayed.inc(),
-            Refusal::Unproven { from, offer } => {
+    fn handle_rejected_packet(&mut self, now: Duration, error: PacketError, path: Path, out: &mut Outbox) {
+        match error {
+            PacketError::Oversized | PacketError::Malformed(_) => self.metrics.malformed.inc(),
+            PacketError::Foreign => self.metrics.foreign.inc(),
+            PacketError::Replayed => self.metrics.replayed.inc(),
+            PacketError::Unproven { from, offer } => {
                 let sealed = self.link.seal_challenge(now, from, offer);
-                self.post(from, path, sealed, out);
+                self.enqueue(from, path, sealed, out);
                 self.metrics.challenged.inc()
             }
         };
     }
 
-    fn take(&mut self, now: Duration, frame: &Frame<'_>, path: Path, out: &mut Outbox) {
+    fn handle_frame(&mut self, now: Duration, frame: &Frame<'_>, path: Path, out: &mut Outbox) {
         self.metrics.received.inc();
-        self.probe.iter_mut().for_each(|probe| probe.heard = true);
+        self.probe.iter_mut().for_each(|probe| probe.received_any = true);
         let from = frame.preamble.from;
         match frame.body {
-            Body::Challenge => self.say_again(now, from, path, out),
-            Body::Outdated(generation) => self.outlive(now, generation, out),
-            Body::AskMetadata => self.answer_about_self(now, from, path, out),
-            Body::Records => self.link.peers.listens(from),
-            Body::Doubt { generation, incarnation } => self.refute(now, from, (generation, incarnation), out),
-            Body::Swim(swim) => self.take_swim(now, frame, swim, path, out),
+            Body::Challenge => self.resend_after_challenge(now, from, path, out),
+            Body::Outdated(generation) => self.bump_generation(now, generation, out),
+            Body::MetadataRequest => self.send_own_metadata(now, from, path, out),
+            Body::Records => self.link.peers.mark_established(from),
+            Body::Suspicion { generation, incarnation } => {
+                self.refute(now, from, (generation, incarnation), out)
+            }
+            Body::Swim(swim) => self.handle_swim(now, frame, swim, path, out),
         }
-        frame.records.iter().for_each(|record| self.learn(record, out));
+        frame.records.iter().for_each(|record| self.merge_record(record, out));
     }
 
-    fn say_again(&mut self, now: Duration, to: SocketAddr, path: Path, out: &mut Outbox) {
-        if let Some(said) = self.link.peers.challenged(to) {
-            self.send(now, to, path, Body::Swim(&said), out);
+    fn resend_after_challenge(&mut self, now: Duration, to: SocketAddr, path: Path, out: &mut Outbox) {
+        if let Some(message) = self.link.peers.handle_challenge(to) {
+            self.send(now, to, path, Body::Swim(&message), out);
         }
     }
 
-    fn answer_about_self(&mut self, now: Duration, to: SocketAddr, path: Path, out: &mut Outbox) {
+    fn send_own_metadata(&mut self, now: Duration, to: SocketAddr, path: Path, out: &mut Outbox) {
         let mut record = Vec::new();
-        self.own.put(&mut record);
+        self.own_record.put(&mut record);
         let sealed = self.link.seal(now, to, Body::Records, &record);
-        self.post(to, path, sealed, out);
+        self.enqueue(to, path, sealed, out);
     }
 
-    /// Refutes a suspicion, and shows whoever has it that we live: each of our messages tells the new incarnation.
+    /// Refutes a suspicion and announces this node to the sender. Every message carries the new incarnation.
     fn refute(
         &mut self,
         now: Duration,
@@ -79,29 +81,29 @@ impl Gossip {
         (generation, incarnation): (u64, u16),
         out: &mut Outbox,
     ) {
-        let me = *self.identity();
+        let identity = *self.identity();
         if self.leaving {
             return;
         }
-        if me.generation == generation {
-            let suspicion = std::iter::once(Member::new(me, incarnation, State::Suspect));
-            let refuted = self.swim.apply_many(suspicion, true, &mut self.effects);
-            self.settle(now, refuted, None, out);
+        if identity.generation == generation {
+            let suspicion = std::iter::once(Member::new(identity, incarnation, State::Suspect));
+            let result = self.swim.apply_many(suspicion, true, &mut self.effects);
+            self.apply_effects(now, result, None, out);
         }
         self.announce(now, from, out);
     }
 
-    fn learn(&mut self, record: &Record, out: &mut Outbox) {
-        let (newer, event) = self.roster.learn(record);
-        if newer {
+    fn merge_record(&mut self, record: &Record, out: &mut Outbox) {
+        let (is_newer, event) = self.roster.merge_record(record);
+        if is_newer {
             self.rumors.add(record, self.transmissions());
         }
         out.events.extend(event);
     }
 
-    fn take_swim(&mut self, now: Duration, frame: &Frame<'_>, swim: &[u8], path: Path, out: &mut Outbox) {
+    fn handle_swim(&mut self, now: Duration, frame: &Frame<'_>, swim: &[u8], path: Path, out: &mut Outbox) {
         let from = frame.preamble.from;
-        let Ok(header) = codec::header(&mut Reader(swim)) else {
+        let Ok(header) = codec::read_header(&mut Reader(swim)) else {
             self.metrics.malformed.inc();
             return;
         };
@@ -109,40 +111,41 @@ impl Gossip {
             self.metrics.malformed.inc();
             return;
         }
-        if let Some(known) = self.later_life(&header.src) {
+        if let Some(known_generation) = self.newer_generation(&header.src) {
             self.metrics.outdated.inc();
-            self.send(now, from, path, Body::Outdated(known), out);
+            self.send(now, from, path, Body::Outdated(known_generation), out);
             return;
         }
-        self.link.peers.listens(from);
+        self.link.peers.mark_established(from);
         if matches!(header.message, Message::Ack(_)) && path == Path::Stream {
             self.metrics.fallbacks_answered.inc();
         }
-        let handled = self.swim.handle_data(swim, &mut self.effects);
-        let answer_to = (path == Path::Stream).then_some(from);
-        self.settle(now, handled, answer_to, out);
-        self.roster.mention(&header.src, frame.preamble.version);
+        let result = self.swim.handle_data(swim, &mut self.effects);
+        let reply_to = (path == Path::Stream).then_some(from);
+        self.apply_effects(now, result, reply_to, out);
+        self.roster.record_advertised_version(&header.src, frame.preamble.version);
     }
 
-    /// The generation in which the node lives, when `identity` is of one before.
-    fn later_life(&self, identity: &Identity) -> Option<u64> {
-        let known = self.roster.get(identity.node)?.identity.generation;
-        (identity.generation < known).then_some(known)
+    /// Returns the node's latest known generation if `identity` has an older one.
+    fn newer_generation(&self, identity: &Identity) -> Option<u64> {
+        let known_generation = self.roster.get(identity.node)?.identity.generation;
+        (identity.generation < known_generation).then_some(known_generation)
     }
 
-    /// Goes on as the life after `generation`, in which somebody knows us already: our clock went back before we were
-    /// started.
-    fn outlive(&mut self, now: Duration, generation: u64, out: &mut Outbox) {
-        let lately = self.outlived_at.is_some_and(|at| now.saturating_sub(at) < OUTLIVE_AGAIN_AFTER);
-        if generation <= self.identity().generation || self.leaving || lately {
+    /// Moves past `generation`, which a peer already knows for this node. This happens if the clock went
+    /// backwards before a restart.
+    fn bump_generation(&mut self, now: Duration, generation: u64, out: &mut Outbox) {
+        let in_cooldown =
+            self.generation_bumped_at.is_some_and(|at| now.saturating_sub(at) < GENERATION_BUMP_COOLDOWN);
+        if generation <= self.identity().generation || self.leaving || in_cooldown {
             return;
         }
         let Some(generation) = generation.checked_add(1) else { return };
-        self.outlived_at = Some(now);
-        let later = Identity { generation, ..*self.identity() };
-        let changed = self.swim.change_identity(later, &mut self.effects);
-        self.settle(now, changed, None, out);
-        self.tell_own();
+        self.generation_bumped_at = Some(now);
+        let new_identity = Identity { generation, ..*self.identity() };
+        let result = self.swim.change_identity(new_identity, &mut self.effects);
+        self.apply_effects(now, result, None, out);
+        self.broadcast_own_metadata();
         self.join(now, out);
     }
 }

@@ -1,4 +1,4 @@
-//! What the simulation meets too seldom to rely on.
+//! Cases that the simulation reaches too rarely to cover.
 
 use foca::{Member, State};
 
@@ -21,33 +21,35 @@ fn gossip(out: &mut Outbox) -> Gossip {
     };
     let mut gossip = Gossip::new(start, Metrics::default()).unwrap();
     let suspected = std::iter::once(Member::new(identity(2), 0, State::Suspect));
-    let applied = gossip.swim.apply_many(suspected, true, &mut gossip.effects);
-    gossip.settle(Duration::ZERO, applied, None, out);
+    let result = gossip.swim.apply_many(suspected, true, &mut gossip.effects);
+    gossip.apply_effects(Duration::ZERO, result, None, out);
     gossip
 }
 
 #[test]
-fn suspicion_whose_end_was_never_heard_of_is_brought_before_the_suspect_and_then_ended() {
+fn overdue_suspicion_notifies_suspect_then_declares_it_down() {
     let mut out = Outbox::default();
     let mut gossip = gossip(&mut out);
     assert_eq!(std::mem::take(&mut out.events), [Event::Joined(identity(2))]);
-    let (patience, suspects) = (gossip.config.suspicion_of(2), gossip.suspects());
-    gossip.doubt(Duration::ZERO, &suspects, &mut out);
-    assert_eq!(out.packets.len(), 0, "it is somebody else's suspicion");
-    gossip.doubt(patience * 2, &suspects, &mut out);
+    let suspicion_timeout = gossip.config.suspicion_timeout(2);
+    let suspects = gossip.suspects();
+    gossip.notify_suspects(Duration::ZERO, &suspects, &mut out);
+    assert_eq!(out.packets.len(), 0, "another node raised the suspicion");
+    gossip.notify_suspects(suspicion_timeout * 2, &suspects, &mut out);
     assert_eq!(out.packets.iter().map(|packet| packet.to).collect::<Vec<_>>(), [identity(2).addr]);
-    gossip.doubt(patience * 3, &suspects, &mut out);
+    gossip.notify_suspects(suspicion_timeout * 3, &suspects, &mut out);
     assert_eq!(out.events, [Event::FailedHint(NodeId(2))]);
 }
 
 #[test]
-fn suspicion_that_was_refuted_and_raised_again_begins_anew() {
+fn suspicion_of_new_incarnation_restarts_timeout() {
     let mut out = Outbox::default();
     let mut gossip = gossip(&mut out);
     out.events.clear();
-    let (patience, suspects) = (gossip.config.suspicion_of(2), gossip.suspects());
-    gossip.doubt(Duration::ZERO, &suspects, &mut out);
-    let again = BTreeSet::from([(identity(2), 1)]);
-    gossip.doubt(patience * 3, &again, &mut out);
+    let suspicion_timeout = gossip.config.suspicion_timeout(2);
+    let suspects = gossip.suspects();
+    gossip.notify_suspects(Duration::ZERO, &suspects, &mut out);
+    let new_suspects = BTreeSet::from([(identity(2), 1)]);
+    gossip.notify_suspects(suspicion_timeout * 3, &new_suspects, &mut out);
     assert_eq!(out.events, []);
 }

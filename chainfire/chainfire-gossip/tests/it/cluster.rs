@@ -1,5 +1,5 @@
-//! Real nodes on loopback, in one process. Each test has an address of its own: a port that a dead node leaves may
-//! be given to the next node, and its cluster still knocks there.
+//! Tests with real nodes on loopback, in one process. Each test uses its own IP address, because a dead
+//! node's port may be reused while its cluster still sends to it.
 
 use std::{
     io,
@@ -19,10 +19,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Longer than any machine needs; a test that works never waits so long.
+/// Deliberately generous. A passing test never reaches it.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-struct Running {
+struct RunningNode {
     id: u64,
     addr: SocketAddr,
     handle: Handle,
@@ -51,46 +51,48 @@ fn start(id: u64, addr: SocketAddr, seeds: Vec<SocketAddr>) -> Start {
     }
 }
 
-async fn run(net: u8, id: u64, seeds: Vec<SocketAddr>) -> Running {
+async fn run(net: u8, id: u64, seeds: Vec<SocketAddr>) -> RunningNode {
     let sockets = Sockets::bind(([127, 0, net, 1], 0).into()).await.unwrap();
-    let (addr, metrics) = (sockets.addr().unwrap(), Metrics::default());
+    let addr = sockets.addr().unwrap();
+    let metrics = Metrics::default();
     let (node, handle, events) = Node::new(sockets, start(id, addr, seeds), metrics.clone()).unwrap();
-    let (stopping, mut tasks) = (CancellationToken::new(), JoinSet::new());
+    let stopping = CancellationToken::new();
+    let mut tasks = JoinSet::new();
     tasks.spawn(node.run(stopping.clone()));
-    Running { id, addr, handle, events, metrics, stopping, tasks }
+    RunningNode { id, addr, handle, events, metrics, stopping, tasks }
 }
 
-/// Nodes 1 to `count`, which know each other and what each says about itself.
-async fn cluster(net: u8, count: u64) -> Vec<Running> {
+/// Starts nodes 1 to `count` and waits until they all have each other's metadata.
+async fn cluster(net: u8, count: u64) -> Vec<RunningNode> {
     let mut nodes = vec![run(net, 1, vec![]).await];
     for id in 2..=count {
         nodes.push(run(net, id, vec![nodes[0].addr]).await);
     }
     for (node, id) in pairs(&nodes) {
-        node.sees(id, |member| member.is_active() && member.metadata.is_some()).await;
+        node.wait_for_member(id, |member| member.is_active() && member.metadata.is_some()).await;
     }
     nodes
 }
 
-/// Each node with the id of each other.
-fn pairs(nodes: &[Running]) -> impl Iterator<Item = (&Running, u64)> {
+/// Pairs each node with the ID of every other node.
+fn pairs(nodes: &[RunningNode]) -> impl Iterator<Item = (&RunningNode, u64)> {
     nodes
         .iter()
         .flat_map(|node| nodes.iter().map(move |other| (node, other.id)))
         .filter(|(node, id)| node.id != *id)
 }
 
-impl Running {
-    /// Waits until what it knows of a node is as wanted.
-    async fn sees(&self, id: u64, wanted: impl Fn(&Member) -> bool) {
+impl RunningNode {
+    /// Waits until this node's view of member `id` satisfies `predicate`.
+    async fn wait_for_member(&self, id: u64, predicate: impl Fn(&Member) -> bool) {
         let mut members = self.handle.members();
-        let seen = members.wait_for(|members| {
-            members.iter().any(|member| member.identity.node == NodeId(id) && wanted(member))
+        let condition = members.wait_for(|members| {
+            members.iter().any(|member| member.identity.node == NodeId(id) && predicate(member))
         });
-        match tokio::time::timeout(TIMEOUT, seen).await {
-            Ok(seen) => drop(seen.unwrap()),
+        match tokio::time::timeout(TIMEOUT, condition).await {
+            Ok(condition) => drop(condition.unwrap()),
             Err(_) => panic!(
-                "node {} does not see that of node {id}: {:?}",
+                "node {} timed out waiting for the state of node {id}: {:?}",
                 self.id,
                 self.handle.members().borrow()
             ),
@@ -99,26 +101,26 @@ impl Running {
 }
 
 #[tokio::test]
-async fn five_nodes_meet_and_all_learn_that_one_died_and_that_one_left() {
+async fn all_nodes_detect_failure_and_graceful_leave() {
     let mut nodes = cluster(31, 5).await;
     let mut dead = nodes.pop().unwrap();
     dead.tasks.shutdown().await;
     let died_at = Instant::now();
     for node in &nodes {
-        node.sees(5, |member| member.status == Status::Failed).await;
+        node.wait_for_member(5, |member| member.status == Status::Failed).await;
     }
-    println!("known to all {:?} after the death", died_at.elapsed());
+    println!("all nodes detected the failure after {:?}", died_at.elapsed());
     let mut leaver = nodes.pop().unwrap();
     leaver.stopping.cancel();
     leaver.tasks.join_next().await.unwrap().unwrap().unwrap();
     for node in &mut nodes {
-        node.sees(4, |member| member.status == Status::Left).await;
+        node.wait_for_member(4, |member| member.status == Status::Left).await;
         while node.events.recv().await.unwrap() != Event::Left(NodeId(4)) {}
     }
 }
 
 #[tokio::test]
-async fn keys_are_changed_under_way_and_not_one_packet_is_refused() {
+async fn live_key_rotation_rejects_no_packets() {
     let nodes = cluster(32, 5).await;
     for node in &nodes {
         node.handle.add_key(key(2)).await.unwrap();
@@ -126,37 +128,39 @@ async fn keys_are_changed_under_way_and_not_one_packet_is_refused() {
     for node in &nodes {
         let ids = node.handle.use_key(key(2).id()).await.unwrap();
         assert_eq!(ids, [key(2).id(), key(1).id()]);
-        // Everybody else still hears it, whichever key they use.
+        // All other nodes still accept this node's packets, whichever key is their primary.
         node.handle.set_metadata(metadata("renamed")).await.unwrap();
         for other in nodes.iter().filter(|other| other.id != node.id) {
-            let renamed = |member: &Member| member.metadata.as_ref().is_some_and(|of| of.name() == "renamed");
-            other.sees(node.id, renamed).await;
+            let renamed = |member: &Member| {
+                member.metadata.as_ref().is_some_and(|metadata| metadata.name() == "renamed")
+            };
+            other.wait_for_member(node.id, renamed).await;
         }
     }
-    let refused = || nodes.iter().map(|node| node.metrics.foreign.get()).sum::<u64>();
-    assert_eq!(refused(), 0);
+    let rejected_count = || nodes.iter().map(|node| node.metrics.foreign.get()).sum::<u64>();
+    assert_eq!(rejected_count(), 0);
     for node in &nodes {
         assert_eq!(node.handle.remove_key(key(1).id()).await.unwrap(), [key(2).id()]);
     }
     for (node, id) in pairs(&nodes) {
-        node.sees(id, Member::is_active).await;
+        node.wait_for_member(id, Member::is_active).await;
     }
     assert!(nodes[0].handle.use_key(key(1).id()).await.is_err());
 }
 
 #[tokio::test]
-async fn what_is_not_ours_is_counted_and_changes_nothing() {
+async fn foreign_and_oversized_packets_are_counted_and_ignored() {
     let nodes = cluster(33, 2).await;
-    let stranger = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    stranger.send_to(&[1; 300], nodes[0].addr).await.unwrap();
-    stranger.send_to(&[1; 1401], nodes[0].addr).await.unwrap();
-    let counted = async {
+    let foreign_socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    foreign_socket.send_to(&[1; 300], nodes[0].addr).await.unwrap();
+    foreign_socket.send_to(&[1; 1401], nodes[0].addr).await.unwrap();
+    let wait_for_counters = async {
         while nodes[0].metrics.foreign.get() == 0 || nodes[0].metrics.malformed.get() == 0 {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, counted).await.unwrap();
-    nodes[0].sees(2, Member::is_active).await;
+    tokio::time::timeout(TIMEOUT, wait_for_counters).await.unwrap();
+    nodes[0].wait_for_member(2, Member::is_active).await;
 }
 
 async fn write(stream: &mut TcpStream, packet: &[u8]) -> io::Result<()> {
@@ -170,9 +174,10 @@ async fn read(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(packet)
 }
 
-/// Lets a core without sockets announce itself over one stream: it is challenged, and then told who is there.
+/// Announces a socketless core over one TCP stream. It receives a challenge and then the member list.
 async fn announce_over_tcp(core: &mut Gossip, node: SocketAddr) -> io::Result<()> {
-    let (now, mut out) = (core.wake_at().unwrap(), Outbox::default());
+    let now = core.wake_at().unwrap();
+    let mut out = Outbox::default();
     core.wake(now, &mut out);
     let mut stream = TcpStream::connect(node).await?;
     for packet in out.packets {
@@ -189,20 +194,20 @@ async fn announce_over_tcp(core: &mut Gossip, node: SocketAddr) -> io::Result<()
 }
 
 #[tokio::test]
-async fn node_answers_over_tcp_what_it_would_answer_over_udp() {
+async fn join_works_over_tcp_only() {
     let node = run(34, 1, vec![]).await;
-    // Nobody reads at this address: what comes, comes over the stream.
-    let silent = UdpSocket::bind("127.0.34.2:0").await.unwrap();
-    let start = start(2, silent.local_addr().unwrap(), vec![node.addr]);
+    // This socket is never read, so responses can only arrive over TCP.
+    let unread_socket = UdpSocket::bind("127.0.34.2:0").await.unwrap();
+    let start = start(2, unread_socket.local_addr().unwrap(), vec![node.addr]);
     let mut core = Gossip::new(start, Metrics::default()).unwrap();
     core.begin(Duration::ZERO, &mut Outbox::default());
-    let met = async {
+    let join = async {
         while !core.member(NodeId(1)).is_some_and(Member::is_active) {
-            // A stream lives for half a second, which a busy machine may let pass; the next one then does it.
+            // On a busy host the stream's 500 ms lifetime may expire. Retry with a new stream.
             if let Err(error) = announce_over_tcp(&mut core, node.addr).await {
                 println!("{error}");
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, met).await.unwrap();
+    tokio::time::timeout(TIMEOUT, join).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! The crate as its users see it: clusters in simulated time, and real ones on loopback.
+//! Tests the public API with simulated clusters and with real ones on loopback.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 

@@ -1,4 +1,4 @@
-//! What is done to the nodes.
+//! Scripted actions and faults.
 
 use std::time::Duration;
 
@@ -9,49 +9,49 @@ use super::{
     net::Block,
     node::{Node, metadata},
     report::Kill,
-    world::{Happening, World},
+    world::{SimEvent, World},
 };
 
-/// How long a node that leaves goes on telling so, as the driver does.
-const FAREWELL: Duration = Duration::from_millis(500);
+/// How long a leaving node keeps announcing its departure. Matches the driver.
+const LEAVE_DURATION: Duration = Duration::from_millis(500);
 
-/// Something that is done.
+/// A scripted action.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Act {
-    /// A healthy node dies.
+pub(crate) enum Action {
+    /// Kills a random healthy node.
     Kill,
-    /// From now on the network lets through what the block says.
+    /// Sets or clears the network fault.
     Block(Option<Block>),
-    /// The process of a node is replaced by one whose clock says this.
+    /// Restarts a node with the given generation.
     Restart { node: usize, generation: u64 },
-    /// A node says something new about itself.
+    /// Changes a node's metadata.
     Rename(usize),
-    /// A node says farewell.
+    /// Starts a graceful leave.
     Leave(usize),
-    /// Its process ends.
+    /// Stops a node's process.
     Stop(usize),
 }
 
 impl World {
-    pub(crate) fn act(&mut self, act: Act) {
-        match act {
-            Act::Kill => self.kill(),
-            Act::Block(block) => self.net.block = block,
-            Act::Restart { node, generation } => {
+    pub(crate) fn apply_action(&mut self, action: Action) {
+        match action {
+            Action::Kill => self.kill(),
+            Action::Block(block) => self.net.block = block,
+            Action::Restart { node, generation } => {
                 self.nodes[node] = Node::new(node, generation, &mut self.net.rng);
                 self.call(node, None, Gossip::begin);
             }
-            Act::Rename(node) => {
+            Action::Rename(node) => {
                 let renamed = metadata(node, "renamed");
                 self.nodes[node].metadata = renamed.clone();
                 self.nodes[node].gossip.set_metadata(renamed);
             }
-            Act::Leave(node) => {
+            Action::Leave(node) => {
                 self.nodes[node].left = true;
                 self.call(node, None, Gossip::leave);
-                self.after(FAREWELL, Happening::Act(Act::Stop(node)));
+                self.schedule_after(LEAVE_DURATION, SimEvent::Action(Action::Stop(node)));
             }
-            Act::Stop(node) => self.nodes[node].alive = false,
+            Action::Stop(node) => self.nodes[node].alive = false,
         }
     }
 
@@ -64,13 +64,13 @@ impl World {
     }
 
     pub(crate) fn freeze(&mut self, node: usize) {
-        let until = self.now + self.within(300, 6000);
+        let until = self.now + self.random_duration(300, 6000);
         self.nodes[node].frozen_since = Some(self.now);
         self.nodes[node].frozen_until = Some(until);
-        self.at(until, Happening::Thaw(node));
+        self.schedule_at(until, SimEvent::Thaw(node));
     }
 
-    /// Whether its timers or what came in is seen first is chance.
+    /// Resumes a frozen node. It randomly handles either its timers or its queued packets first.
     pub(crate) fn thaw(&mut self, node: usize) {
         self.nodes[node].frozen_since = None;
         self.nodes[node].frozen_until = None;
@@ -78,11 +78,11 @@ impl World {
         if timers_first {
             self.call(node, None, Gossip::wake);
         }
-        for parcel in std::mem::take(&mut self.nodes[node].inbox) {
-            self.receive(node, parcel);
+        for packet in std::mem::take(&mut self.nodes[node].inbox) {
+            self.receive(node, packet);
         }
         self.call(node, None, Gossip::wake);
-        let again = self.within(1000, 4000);
-        self.after(again, Happening::Freeze(node));
+        let delay = self.random_duration(1000, 4000);
+        self.schedule_after(delay, SimEvent::Freeze(node));
     }
 }

@@ -1,23 +1,24 @@
-//! The registry and who writes it: one of five voters, two of which stall; the next takes over when it does.
+//! The simulated registry and its leader. There are five voters, two of which stall; a stalled leader is
+//! replaced.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use chainfire_gossip::{Census, Event, FailureConfirmer, NodeId, Rules, Status, Step, Verdict};
 
-use super::world::{Happening, World};
+use super::world::{SimEvent, World};
 
-/// A leader that stands still for longer is replaced.
-const ELECTION_AFTER: Duration = Duration::from_secs(1);
-/// How often followers look.
+/// A leader that stalls for longer is replaced.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often followers check the leader.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 
-/// The leader's judge, and what is committed.
+/// The leader's failure confirmer and the committed registry state.
 #[derive(Debug)]
 pub(crate) struct FailureDetector {
     voters: Vec<usize>,
     pub(crate) leader: usize,
     pub(crate) term: u64,
-    judge: FailureConfirmer,
+    confirmer: FailureConfirmer,
     pub(crate) census: Census,
     pub(crate) down: BTreeSet<NodeId>,
 }
@@ -25,101 +26,109 @@ pub(crate) struct FailureDetector {
 impl FailureDetector {
     pub(crate) fn new(nodes: usize, census: Census) -> Self {
         let voters = vec![0, nodes - 1, 1, nodes - 2, 2];
-        let judge = FailureConfirmer::new(Rules::default());
-        Self { voters, leader: 0, term: 1, judge, census, down: BTreeSet::new() }
+        let confirmer = FailureConfirmer::new(Rules::default());
+        Self { voters, leader: 0, term: 1, confirmer, census, down: BTreeSet::new() }
     }
 
-    /// Whether a service has less than half of its instances.
-    pub(crate) fn overspent(&self) -> bool {
+    /// Whether more than half of any service's instances are marked down.
+    pub(crate) fn exceeds_budget(&self) -> bool {
         self.census.values().any(|instances| instances.intersection(&self.down).count() * 2 > instances.len())
     }
 }
 
 impl World {
-    /// Followers look after the leader.
+    /// Elects a new leader if the current one is dead or stalled.
     pub(crate) fn elect(&mut self) {
-        let gone = |world: &Self, node: usize| {
+        let is_unavailable = |world: &Self, node: usize| {
             let node = &world.nodes[node];
-            !node.alive || node.frozen_since.is_some_and(|since| world.now - since >= ELECTION_AFTER)
+            !node.alive || node.frozen_since.is_some_and(|since| world.now - since >= ELECTION_TIMEOUT)
         };
-        if gone(self, self.detector.leader) {
-            let next = self.detector.voters.iter().find(|voter| !gone(self, **voter)).copied();
-            next.into_iter().for_each(|voter| self.take_office(voter));
+        if is_unavailable(self, self.detector.leader) {
+            let next = self.detector.voters.iter().find(|voter| !is_unavailable(self, **voter)).copied();
+            next.into_iter().for_each(|voter| self.become_leader(voter));
         }
-        self.after(HEARTBEAT, Happening::Heartbeat);
+        self.schedule_after(HEARTBEAT, SimEvent::Heartbeat);
     }
 
-    fn take_office(&mut self, voter: usize) {
-        (self.detector.leader, self.detector.term) = (voter, self.detector.term + 1);
-        self.detector.judge = FailureConfirmer::new(Rules::default());
-        let failed = |member: &&chainfire_gossip::Member| member.status == Status::Failed;
-        for member in self.nodes[voter].gossip.members().filter(failed) {
-            self.detector.judge.hint(self.now, member.identity.node);
+    fn become_leader(&mut self, voter: usize) {
+        self.detector.leader = voter;
+        self.detector.term += 1;
+        self.detector.confirmer = FailureConfirmer::new(Rules::default());
+        let is_failed = |member: &&chainfire_gossip::Member| member.status == Status::Failed;
+        for member in self.nodes[voter].gossip.members().filter(is_failed) {
+            self.detector.confirmer.hint(self.now, member.identity.node);
         }
-        self.deliberate();
+        self.step_confirmer();
     }
 
-    /// What the leader's gossip tells goes to its judge.
-    pub(crate) fn hear(&mut self, event: Event) {
-        let (now, node) = (self.now, event.node());
+    /// Forwards one of the leader's gossip events to its confirmer.
+    pub(crate) fn handle_leader_event(&mut self, event: Event) {
+        let now = self.now;
+        let node = event.node();
         match event {
-            Event::FailedHint(_) => self.detector.judge.hint(now, node),
-            Event::Joined(_) | Event::Returned(_) => self.detector.judge.returned(now, node),
-            Event::Left(_) => self.detector.judge.left(now, node),
+            Event::FailedHint(_) => self.detector.confirmer.hint(now, node),
+            Event::Joined(_) | Event::Returned(_) => self.detector.confirmer.returned(now, node),
+            Event::Left(_) => self.detector.confirmer.left(now, node),
             Event::Suspected(_) | Event::Refuted(_) | Event::MetadataChanged(_) => return,
         }
-        self.deliberate();
+        self.step_confirmer();
     }
 
-    /// Does what the judge wants, unless its node stands still.
-    pub(crate) fn deliberate(&mut self) {
+    /// Executes the confirmer's due steps, unless the leader is frozen.
+    pub(crate) fn step_confirmer(&mut self) {
         if self.is_frozen(self.detector.leader) {
             return;
         }
-        let FailureDetector { judge, census, down, term, .. } = &mut self.detector;
-        let (steps, term) = (judge.step(self.now, census, down), *term);
+        let FailureDetector { confirmer, census, down, term, .. } = &mut self.detector;
+        let steps = confirmer.step(self.now, census, down);
+        let term = *term;
         for step in steps {
             match step {
-                Step::Ask(question) => {
-                    let (after, answered) = self.ask(question.node);
-                    self.after(after, Happening::Outcome { term, question, answered });
+                Step::Ask(probe) => {
+                    let (delay, answered) = self.probe(probe.node);
+                    self.schedule_after(delay, SimEvent::ProbeResult { term, probe, answered });
                 }
                 // One proposal in twenty is lost.
-                Step::Propose(node, verdict) if !self.net.lost() => {
-                    self.after(Duration::from_millis(3), Happening::Commit { term, node, verdict });
+                Step::Propose(node, verdict) if !self.net.should_drop() => {
+                    self.schedule_after(Duration::from_millis(3), SimEvent::Commit { term, node, verdict });
                 }
                 Step::Propose(..) | Step::Withheld(..) => {}
             }
         }
-        if let Some(at) = self.detector.judge.step_at() {
-            self.at(at.max(self.now + Duration::from_millis(1)), Happening::Deliberate { term });
+        if let Some(at) = self.detector.confirmer.step_at() {
+            self.schedule_at(at.max(self.now + Duration::from_millis(1)), SimEvent::StepConfirmer { term });
         }
     }
 
-    /// A call over a connection of its own: when it ends, and whether with an answer.
-    fn ask(&mut self, node: NodeId) -> (Duration, bool) {
+    /// Simulates a probe over a new connection. Returns its duration and whether it succeeded.
+    fn probe(&mut self, node: NodeId) -> (Duration, bool) {
         let timeout = Rules::default().timeout;
-        let there = &self.nodes[usize::try_from(node.0).unwrap()];
-        let thaw = there.frozen_until.map_or(Duration::ZERO, |until| until.saturating_sub(self.now));
-        let alive = there.alive;
-        let took = self.net.handshake() + self.net.stream().max(thaw) + self.net.stream();
-        if alive && took < timeout { (took, true) } else { (timeout, false) }
+        let target = &self.nodes[usize::try_from(node.0).unwrap()];
+        let frozen_for = target.frozen_until.map_or(Duration::ZERO, |until| until.saturating_sub(self.now));
+        let alive = target.alive;
+        let latency = self.net.handshake() + self.net.stream().max(frozen_for) + self.net.stream();
+        if alive && latency < timeout { (latency, true) } else { (timeout, false) }
     }
 
-    pub(crate) fn outcome(&mut self, term: u64, question: chainfire_gossip::Question, answered: bool) {
+    pub(crate) fn handle_probe_result(
+        &mut self,
+        term: u64,
+        probe: chainfire_gossip::LivenessProbe,
+        answered: bool,
+    ) {
         if term != self.detector.term {
             return;
         }
-        // A leader that stands still learns of it when it goes on.
+        // A frozen leader sees the result when it resumes.
         if let Some(until) = self.nodes[self.detector.leader].frozen_until {
-            return self.at(until, Happening::Outcome { term, question, answered });
+            return self.schedule_at(until, SimEvent::ProbeResult { term, probe, answered });
         }
         if answered {
-            self.detector.judge.answered(self.now, question);
+            self.detector.confirmer.answered(self.now, probe);
         } else {
-            self.detector.judge.silent(self.now, question);
+            self.detector.confirmer.silent(self.now, probe);
         }
-        self.deliberate();
+        self.step_confirmer();
     }
 
     pub(crate) fn commit(&mut self, term: u64, node: NodeId, verdict: Verdict) {
@@ -130,11 +139,11 @@ impl World {
         match verdict {
             Verdict::Failed => {
                 self.detector.down.insert(node);
-                self.marked(index);
+                self.record_marked_down(index);
             }
             Verdict::Alive | Verdict::Left => drop(self.detector.down.remove(&node)),
         }
-        self.report.overspent += usize::from(self.detector.overspent());
-        self.deliberate();
+        self.report.budget_violations += usize::from(self.detector.exceeds_budget());
+        self.step_confirmer();
     }
 }

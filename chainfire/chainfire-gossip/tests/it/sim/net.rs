@@ -1,24 +1,24 @@
-//! The network between the nodes: datagrams that get lost, streams that get through later.
+//! The simulated network. Packet loss drops datagrams and delays streams.
 
 use std::time::Duration;
 
 use rand::{RngExt as _, rngs::StdRng};
 
-/// Datagrams that wait at a node that does not read them; more are lost, as by a socket's buffer.
+/// Number of datagrams queued for a frozen node. Further ones are dropped, as by a full socket buffer.
 pub(crate) const INBOX_MAX: usize = 256;
 
-/// What the network does not let through.
+/// A network fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Block {
-    /// Anything between the first so many nodes and the others.
+    /// Partitions the first N nodes from the rest.
     Split(usize),
-    /// Gossip from and to a node.
+    /// Blocks all gossip to and from a node.
     Gossip(usize),
-    /// Datagrams from and to a node.
+    /// Blocks only UDP to and from a node.
     Datagrams(usize),
 }
 
-/// How the network is.
+/// The network's loss rate and current fault.
 #[derive(Debug)]
 pub(crate) struct Net {
     loss_percent: u32,
@@ -40,38 +40,39 @@ impl Net {
         }
     }
 
-    pub(crate) fn recorded(&mut self) -> bool {
+    pub(crate) fn should_replay(&mut self) -> bool {
         self.rng.random_range(0..100) == 0
     }
 
-    pub(crate) fn lost(&mut self) -> bool {
+    pub(crate) fn should_drop(&mut self) -> bool {
         self.rng.random_range(0..100) < self.loss_percent
     }
 
-    /// How long a packet is on its way: mostly under a millisecond, one in a hundred much longer.
+    /// A random latency: usually under a millisecond, but much longer for 1 % of packets.
     pub(crate) fn delay(&mut self) -> Duration {
         let slow = self.rng.random_range(0..100) == 0;
         Duration::from_micros(self.rng.random_range(if slow { 5_000..30_000 } else { 100..900 }))
     }
 
-    /// When a datagram arrives, if it does.
+    /// A datagram's latency, or `None` if it is lost.
     pub(crate) fn datagram(&mut self) -> Option<Duration> {
-        if self.lost() { None } else { Some(self.delay()) }
+        if self.should_drop() { None } else { Some(self.delay()) }
     }
 
-    /// How long until a stream is open: each loss of its first packets costs a second (Linux, RFC 6298 §2.1).
+    /// The duration of a TCP handshake. A lost packet costs one second (Linux, RFC 6298 §2.1).
     pub(crate) fn handshake(&mut self) -> Duration {
-        self.repeated(Duration::from_secs(1)) + self.repeated(Duration::from_secs(1))
+        self.delay_with_retransmits(Duration::from_secs(1))
+            + self.delay_with_retransmits(Duration::from_secs(1))
     }
 
-    /// How long bytes take over an open stream: each loss costs 200 ms and then twice as much.
+    /// The latency on an open stream. Retransmission starts at 200 ms and doubles with each loss.
     pub(crate) fn stream(&mut self) -> Duration {
-        self.repeated(Duration::from_millis(200))
+        self.delay_with_retransmits(Duration::from_millis(200))
     }
 
-    fn repeated(&mut self, mut timeout: Duration) -> Duration {
+    fn delay_with_retransmits(&mut self, mut timeout: Duration) -> Duration {
         let mut delay = self.delay();
-        while self.lost() {
+        while self.should_drop() {
             delay += timeout;
             timeout *= 2;
         }

@@ -1,33 +1,33 @@
-//! One node: its core, and how its process is.
+//! A simulated node: its gossip core and process state.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use chainfire_gossip::{Census, Config, Gossip, Identity, Key, Keyring, Metadata, Metrics, NodeId, Start};
 use rand::{RngExt as _, rngs::StdRng};
 
-use super::world::Parcel;
+use super::world::SimPacket;
 
-/// Instances of a service.
-const SERVICE: usize = 16;
+const INSTANCES_PER_SERVICE: usize = 16;
 
 pub(crate) struct Node {
     pub(crate) gossip: Gossip,
     pub(crate) metrics: Metrics,
     pub(crate) metadata: Metadata,
     pub(crate) alive: bool,
-    /// It said farewell.
+    /// Whether the node left gracefully.
     pub(crate) left: bool,
     pub(crate) frozen_since: Option<Duration>,
     pub(crate) frozen_until: Option<Duration>,
-    pub(crate) inbox: Vec<Parcel>,
+    pub(crate) inbox: Vec<SimPacket>,
     pub(crate) wake_at: Option<Duration>,
-    /// When it had the hint that a node failed.
+    /// When this node got a failure hint for each other node.
     pub(crate) failed: BTreeMap<NodeId, Duration>,
 }
 
 impl Node {
     pub(crate) fn new(index: usize, generation: u64, rng: &mut StdRng) -> Self {
-        let (metadata, metrics) = (metadata(index, "node"), Metrics::default());
+        let metadata = metadata(index, "node");
+        let metrics = Metrics::default();
         let start = Start {
             config: Config::default(),
             identity: Identity::new(NodeId(index as u64), addr(index), generation),
@@ -68,7 +68,7 @@ pub(crate) fn index(addr: SocketAddr) -> usize {
 pub(crate) fn census(nodes: usize) -> Census {
     let mut census = Census::new();
     for node in 0..nodes {
-        let service = format!("service-{}", node % nodes.div_ceil(SERVICE));
+        let service = format!("service-{}", node % nodes.div_ceil(INSTANCES_PER_SERVICE));
         census.entry(service).or_default().insert(NodeId(node as u64));
     }
     census

@@ -1,4 +1,4 @@
-//! What came of a run.
+//! The results of a simulation run.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -6,50 +6,49 @@ use chainfire_gossip::{Event, Member, NodeId, Status};
 
 use super::world::World;
 
-/// A node that died.
+/// A killed node and how quickly its failure was detected.
 #[derive(Debug)]
 pub(crate) struct Kill {
     pub(crate) node: usize,
     pub(crate) at: Duration,
-    /// Until the last of the running nodes that do not stall had the hint.
+    /// Time until every healthy node had a failure hint.
     pub(crate) known_after: Duration,
-    /// Until the registry called it down.
+    /// Time until the registry marked the node down.
     pub(crate) marked_after: Duration,
 }
 
-/// What came of one seed.
+/// The results for one seed.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub(crate) kills: Vec<Kill>,
-    /// Nodes that lived and never stalled, and were called down by the registry.
+    /// Healthy nodes that the registry marked down.
     pub(crate) wrongly_marked: Vec<(Duration, usize)>,
-    /// Hints about such nodes, which the judge has to see through.
+    /// Failure hints about healthy nodes, which the confirmer must reject.
     pub(crate) wrong_hints: usize,
     /// Hints about nodes that stall.
     pub(crate) stall_hints: usize,
-    /// Nodes that were called down while they stalled.
+    /// Nodes marked down while stalled.
     pub(crate) stalls_marked: usize,
-    /// Times that a service had less than half of its instances.
-    pub(crate) overspent: usize,
-    /// Pairs of running nodes of which one does not know the other, at the end.
-    pub(crate) strangers: usize,
-    /// Pairs of running nodes of which one does not know the other's metadata, at the end.
-    pub(crate) untold: usize,
-    /// Hints that a node failed which had said farewell.
-    pub(crate) farewell_hints: usize,
-    /// Running nodes that do not know that another one left, at the end.
-    pub(crate) farewells_missed: usize,
-    /// Packets that were refused because they had been there before.
+    /// Number of times that more than half of a service was marked down.
+    pub(crate) budget_violations: usize,
+    /// Pairs of running nodes in which one does not see the other as active, at the end of the run.
+    pub(crate) missing_members: usize,
+    /// Pairs of running nodes in which one lacks the other's current metadata, at the end of the run.
+    pub(crate) missing_metadata: usize,
+    /// Failure hints about nodes that left gracefully.
+    pub(crate) hints_after_leave: usize,
+    /// Running nodes that missed another node's graceful leave.
+    pub(crate) missed_leaves: usize,
+    /// Packets rejected as replays.
     pub(crate) replayed: u64,
-    /// Packets of ours that were not understood.
+    /// Authentic packets that failed to decode.
     pub(crate) malformed: u64,
-    /// What the SWIM machine refused to do.
+    /// Errors from the SWIM state machine.
     pub(crate) swim_errors: u64,
     pub(crate) packets: u64,
     pub(crate) trace: u64,
 }
 
-/// The value that 99 of 100 do not exceed.
 pub(crate) fn p99(values: impl Iterator<Item = Duration>) -> Duration {
     quantile(values, 99)
 }
@@ -57,16 +56,16 @@ pub(crate) fn p99(values: impl Iterator<Item = Duration>) -> Duration {
 fn quantile(values: impl Iterator<Item = Duration>, percent: usize) -> Duration {
     let mut values = values.collect::<Vec<_>>();
     values.sort();
-    let at = (values.len() * percent).div_ceil(100).saturating_sub(1);
-    values.get(at).copied().unwrap_or(Duration::MAX)
+    let index = (values.len() * percent).div_ceil(100).saturating_sub(1);
+    values.get(index).copied().unwrap_or(Duration::MAX)
 }
 
-/// One line for people.
+/// A one-line summary for the test output.
 pub(crate) fn summary(reports: &[Report]) -> String {
     let kills = || reports.iter().flat_map(|report| &report.kills);
-    let line = |name: &str, of: &dyn Fn(&Kill) -> Duration| {
-        let at = |percent| quantile(kills().map(of), percent);
-        format!("{name} p50 {:?} p99 {:?} max {:?}", at(50), at(99), at(100))
+    let line = |name: &str, metric: &dyn Fn(&Kill) -> Duration| {
+        let percentile = |percent| quantile(kills().map(metric), percent);
+        format!("{name} p50 {:?} p99 {:?} max {:?}", percentile(50), percentile(99), percentile(100))
     };
     format!(
         "{} seeds, {} kills: {}; {}; wrong hints {}, wrong verdicts {}, \
@@ -84,31 +83,31 @@ pub(crate) fn summary(reports: &[Report]) -> String {
 }
 
 impl World {
-    /// Nodes that live and do not stall.
+    /// Nodes that are running and never stall.
     pub(crate) fn healthy(&self) -> BTreeSet<usize> {
         let steady = self.plan.nodes - self.plan.stalling;
         (0..steady).filter(|node| self.nodes[*node].alive && !self.nodes[*node].left).collect()
     }
 
-    pub(crate) fn note(&mut self, at: usize, event: Event) {
-        self.trace(&(self.now, at, event));
+    pub(crate) fn record_event(&mut self, observer: usize, event: Event) {
+        self.trace(&(self.now, observer, event));
         if let Event::FailedHint(node) = event {
-            self.nodes[at].failed.insert(node, self.now);
+            self.nodes[observer].failed.insert(node, self.now);
             self.count_hint(usize::try_from(node.0).unwrap());
         }
-        if at == self.detector.leader {
-            self.hear(event);
+        if observer == self.detector.leader {
+            self.handle_leader_event(event);
         }
     }
 
     fn count_hint(&mut self, node: usize) {
         let stalls = node >= self.plan.nodes - self.plan.stalling;
         self.report.wrong_hints += usize::from(self.healthy().contains(&node));
-        self.report.farewell_hints += usize::from(self.nodes[node].left);
+        self.report.hints_after_leave += usize::from(self.nodes[node].left);
         self.report.stall_hints += usize::from(stalls);
     }
 
-    pub(crate) fn marked(&mut self, node: usize) {
+    pub(crate) fn record_marked_down(&mut self, node: usize) {
         self.trace(&(self.now, node));
         self.report.stalls_marked += usize::from(self.is_frozen(node));
         if self.healthy().contains(&node) {
@@ -120,8 +119,8 @@ impl World {
         }
     }
 
-    fn trace(&mut self, what: &impl std::fmt::Debug) {
-        for byte in format!("{what:?}").bytes() {
+    fn trace(&mut self, value: &impl std::fmt::Debug) {
+        for byte in format!("{value:?}").bytes() {
             self.report.trace = (self.report.trace ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
     }
@@ -130,12 +129,15 @@ impl World {
         let healthy = self.healthy();
         for kill in &mut self.report.kills {
             let id = NodeId(kill.node as u64);
-            let known = healthy.iter().map(|node| self.nodes[*node].failed.get(&id).map(|at| *at - kill.at));
-            let last = known.map(|after| after.unwrap_or(Duration::MAX)).max();
+            let detection_times =
+                healthy.iter().map(|node| self.nodes[*node].failed.get(&id).map(|at| *at - kill.at));
+            let last = detection_times.map(|delay| delay.unwrap_or(Duration::MAX)).max();
             kill.known_after = last.unwrap_or(Duration::MAX);
         }
-        for one in &healthy {
-            (0..self.plan.nodes).filter(|other| other != one).for_each(|other| self.compare(*one, other));
+        for observer in &healthy {
+            (0..self.plan.nodes)
+                .filter(|other| other != observer)
+                .for_each(|other| self.check_view(*observer, other));
         }
         self.report.replayed = self.nodes.iter().map(|node| node.metrics.replayed.get()).sum();
         self.report.malformed = self.nodes.iter().map(|node| node.metrics.malformed.get()).sum();
@@ -143,17 +145,17 @@ impl World {
         self.report
     }
 
-    /// What one node knows of another, at the end.
-    fn compare(&mut self, one: usize, other: usize) {
-        let member = self.nodes[one].gossip.member(NodeId(other as u64));
-        let there = &self.nodes[other];
-        if there.left {
+    /// Checks `observer`'s final view of `other`.
+    fn check_view(&mut self, observer: usize, other: usize) {
+        let member = self.nodes[observer].gossip.member(NodeId(other as u64));
+        let actual = &self.nodes[other];
+        if actual.left {
             let missed = member.is_none_or(|member| member.status != Status::Left);
-            self.report.farewells_missed += usize::from(missed);
+            self.report.missed_leaves += usize::from(missed);
         } else if self.healthy().contains(&other) {
-            let told = member.and_then(|member| member.metadata.as_ref()) == Some(&there.metadata);
-            self.report.strangers += usize::from(!member.is_some_and(Member::is_active));
-            self.report.untold += usize::from(!told);
+            let has_metadata = member.and_then(|member| member.metadata.as_ref()) == Some(&actual.metadata);
+            self.report.missing_members += usize::from(!member.is_some_and(Member::is_active));
+            self.report.missing_metadata += usize::from(!has_metadata);
         }
     }
 }

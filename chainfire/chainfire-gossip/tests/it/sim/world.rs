@@ -1,4 +1,4 @@
-//! The nodes, and everything that happens to them, one after the other.
+//! The discrete-event simulator.
 
 use std::{
     cmp::Reverse,
@@ -6,54 +6,53 @@ use std::{
     time::Duration,
 };
 
-use chainfire_gossip::{Gossip, NodeId, Outbox, Packet, Path, Question, Verdict};
+use chainfire_gossip::{Gossip, LivenessProbe, NodeId, Outbox, Packet, Path, Verdict};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::{
-    act::Act,
+    act::Action,
     detector::{FailureDetector, HEARTBEAT},
     net::{INBOX_MAX, Net},
     node::{Node, census, index},
     report::Report,
 };
 
-/// A stream on which nothing came back for so long is given up, as the driver does.
+/// Lifetime of a TCP stream. Matches the driver.
 const STREAM_TIMEOUT: Duration = Duration::from_millis(500);
-/// Nodes stall from then on.
-const CALM: Duration = Duration::from_secs(6);
-/// The life in which all nodes begin.
+/// Time before the first stalls.
+const WARM_UP: Duration = Duration::from_secs(6);
+/// The initial generation of all nodes.
 pub(crate) const GENERATION: u64 = 1_000_000_000;
 
-/// What is to be played.
+/// A simulation scenario.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) nodes: usize,
-    /// The last so many nodes stall over and over.
+    /// Number of nodes that stall repeatedly. They have the highest indices.
     pub(crate) stalling: usize,
     pub(crate) loss_percent: u32,
-    /// What is done to the nodes, and when.
-    pub(crate) script: Vec<(Duration, Act)>,
+    /// Scripted actions and their times.
+    pub(crate) script: Vec<(Duration, Action)>,
     pub(crate) length: Duration,
 }
 
-/// What happens.
 #[derive(Debug)]
-pub(crate) enum Happening {
+pub(crate) enum SimEvent {
     Begin(usize),
     Wake(usize),
-    Arrive { to: usize, parcel: Parcel },
+    Arrive { to: usize, packet: SimPacket },
     Freeze(usize),
     Thaw(usize),
-    Act(Act),
+    Action(Action),
     Heartbeat,
-    Deliberate { term: u64 },
-    Outcome { term: u64, question: Question, answered: bool },
+    StepConfirmer { term: u64 },
+    ProbeResult { term: u64, probe: LivenessProbe, answered: bool },
     Commit { term: u64, node: NodeId, verdict: Verdict },
 }
 
-/// A packet on its way; on a stream, until that is given up.
+/// A packet in transit. For TCP, `stream_until` is when the stream times out.
 #[derive(Clone, Debug)]
-pub(crate) struct Parcel {
+pub(crate) struct SimPacket {
     from: usize,
     bytes: Vec<u8>,
     stream_until: Option<Duration>,
@@ -62,9 +61,9 @@ pub(crate) struct Parcel {
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) now: Duration,
-    number: u64,
-    agenda: BinaryHeap<Reverse<(Duration, u64)>>,
-    happenings: BTreeMap<u64, Happening>,
+    next_event_id: u64,
+    queue: BinaryHeap<Reverse<(Duration, u64)>>,
+    events: BTreeMap<u64, SimEvent>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) net: Net,
     pub(crate) detector: FailureDetector,
@@ -77,9 +76,9 @@ impl World {
         let nodes = (0..plan.nodes).map(|at| Node::new(at, GENERATION, &mut rng)).collect();
         let mut world = Self {
             now: Duration::ZERO,
-            number: 0,
-            agenda: BinaryHeap::new(),
-            happenings: BTreeMap::new(),
+            next_event_id: 0,
+            queue: BinaryHeap::new(),
+            events: BTreeMap::new(),
             nodes,
             net: Net::new(plan.loss_percent, rng),
             detector: FailureDetector::new(plan.nodes, census(plan.nodes)),
@@ -92,57 +91,62 @@ impl World {
 
     fn prepare(&mut self) {
         for node in 0..self.plan.nodes {
-            let at = self.within(0, 1000);
-            self.at(at, Happening::Begin(node));
+            let at = self.random_duration(0, 1000);
+            self.schedule_at(at, SimEvent::Begin(node));
         }
         for node in self.plan.nodes - self.plan.stalling..self.plan.nodes {
-            let at = CALM + self.within(0, 3000);
-            self.at(at, Happening::Freeze(node));
+            let at = WARM_UP + self.random_duration(0, 3000);
+            self.schedule_at(at, SimEvent::Freeze(node));
         }
-        self.plan.script.clone().into_iter().for_each(|(at, act)| self.at(at, Happening::Act(act)));
-        self.at(HEARTBEAT, Happening::Heartbeat);
+        self.plan
+            .script
+            .clone()
+            .into_iter()
+            .for_each(|(at, action)| self.schedule_at(at, SimEvent::Action(action)));
+        self.schedule_at(HEARTBEAT, SimEvent::Heartbeat);
     }
 
-    /// A time between two, in milliseconds.
-    pub(crate) fn within(&mut self, low_ms: u64, high_ms: u64) -> Duration {
+    pub(crate) fn random_duration(&mut self, low_ms: u64, high_ms: u64) -> Duration {
         Duration::from_micros(self.net.rng.random_range(low_ms * 1000..high_ms * 1000))
     }
 
-    pub(crate) fn at(&mut self, at: Duration, happening: Happening) {
-        self.agenda.push(Reverse((at, self.number)));
-        self.happenings.insert(self.number, happening);
-        self.number += 1;
+    pub(crate) fn schedule_at(&mut self, at: Duration, event: SimEvent) {
+        self.queue.push(Reverse((at, self.next_event_id)));
+        self.events.insert(self.next_event_id, event);
+        self.next_event_id += 1;
     }
 
-    pub(crate) fn after(&mut self, after: Duration, happening: Happening) {
-        self.at(self.now + after, happening);
+    pub(crate) fn schedule_after(&mut self, after: Duration, event: SimEvent) {
+        self.schedule_at(self.now + after, event);
     }
 
-    pub(crate) fn play(mut self) -> Report {
-        while let Some(Reverse((at, number))) = self.agenda.pop() {
+    pub(crate) fn run(mut self) -> Report {
+        while let Some(Reverse((at, event_id))) = self.queue.pop() {
             if at > self.plan.length {
                 break;
             }
             self.now = at;
-            let happening = self.happenings.remove(&number).unwrap();
-            self.happen(happening);
+            let event = self.events.remove(&event_id).unwrap();
+            self.dispatch(event);
         }
         self.finish()
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Begin(node) => self.call(node, None, Gossip::begin),
-            Happening::Wake(node) => self.wake(node),
-            Happening::Arrive { to, parcel } => self.arrive(to, parcel),
-            Happening::Freeze(node) => self.freeze(node),
-            Happening::Thaw(node) => self.thaw(node),
-            Happening::Act(act) => self.act(act),
-            Happening::Heartbeat => self.elect(),
-            Happening::Deliberate { term } if term == self.detector.term => self.deliberate(),
-            Happening::Deliberate { .. } => {}
-            Happening::Outcome { term, question, answered } => self.outcome(term, question, answered),
-            Happening::Commit { term, node, verdict } => self.commit(term, node, verdict),
+    fn dispatch(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Begin(node) => self.call(node, None, Gossip::begin),
+            SimEvent::Wake(node) => self.wake(node),
+            SimEvent::Arrive { to, packet } => self.arrive(to, packet),
+            SimEvent::Freeze(node) => self.freeze(node),
+            SimEvent::Thaw(node) => self.thaw(node),
+            SimEvent::Action(action) => self.apply_action(action),
+            SimEvent::Heartbeat => self.elect(),
+            SimEvent::StepConfirmer { term } if term == self.detector.term => self.step_confirmer(),
+            SimEvent::StepConfirmer { .. } => {}
+            SimEvent::ProbeResult { term, probe, answered } => {
+                self.handle_probe_result(term, probe, answered)
+            }
+            SimEvent::Commit { term, node, verdict } => self.commit(term, node, verdict),
         }
     }
 
@@ -154,7 +158,7 @@ impl World {
         self.nodes[node].alive && !self.is_frozen(node)
     }
 
-    /// Calls a node's core and does what it wants; what it replies goes to the other end of `stream`, while it is open.
+    /// Calls a node's core and drains its outbox. Replies go to the other end of `stream` while it is open.
     pub(crate) fn call(
         &mut self,
         from: usize,
@@ -166,30 +170,30 @@ impl World {
         for Packet { to, bytes } in out.packets {
             self.report.packets += 1;
             if let Some(delay) = self.net.datagram() {
-                self.post(delay, index(to), Parcel { from, bytes, stream_until: None });
+                self.send(delay, index(to), SimPacket { from, bytes, stream_until: None });
             }
         }
         for Packet { to, bytes } in out.dials {
             let delay = self.net.handshake() + self.net.stream();
             let stream_until = Some(self.now + STREAM_TIMEOUT);
-            self.post(delay, index(to), Parcel { from, bytes, stream_until });
+            self.send(delay, index(to), SimPacket { from, bytes, stream_until });
         }
         for (bytes, (to, until)) in out.replies.into_iter().zip(stream.into_iter().cycle()) {
             let delay = self.net.stream();
-            self.post(delay, to, Parcel { from, bytes, stream_until: Some(until) });
+            self.send(delay, to, SimPacket { from, bytes, stream_until: Some(until) });
         }
-        out.events.into_iter().for_each(|event| self.note(from, event));
+        out.events.into_iter().for_each(|event| self.record_event(from, event));
         self.set_alarm(from);
     }
 
-    /// Sends a parcel. One datagram in a hundred is recorded, and sent again later by somebody who wishes us ill.
-    fn post(&mut self, delay: Duration, to: usize, parcel: Parcel) {
-        if parcel.stream_until.is_none() && self.net.recorded() {
-            let later = self.within(0, 20_000);
-            self.after(later, Happening::Arrive { to, parcel: parcel.clone() });
+    /// Sends a packet. A simulated attacker replays 1 % of datagrams later.
+    fn send(&mut self, delay: Duration, to: usize, packet: SimPacket) {
+        if packet.stream_until.is_none() && self.net.should_replay() {
+            let replay_delay = self.random_duration(0, 20_000);
+            self.schedule_after(replay_delay, SimEvent::Arrive { to, packet: packet.clone() });
         }
-        if parcel.stream_until.is_none_or(|until| self.now + delay < until) {
-            self.after(delay, Happening::Arrive { to, parcel });
+        if packet.stream_until.is_none_or(|until| self.now + delay < until) {
+            self.schedule_after(delay, SimEvent::Arrive { to, packet });
         }
     }
 
@@ -198,8 +202,8 @@ impl World {
         let Some(due) = self.nodes[node].gossip.wake_at() else { return };
         if self.nodes[node].wake_at.is_none_or(|at| due < at) {
             self.nodes[node].wake_at = Some(due);
-            let late = self.within(0, 2);
-            self.at(due.max(self.now) + late, Happening::Wake(node));
+            let jitter = self.random_duration(0, 2);
+            self.schedule_at(due.max(self.now) + jitter, SimEvent::Wake(node));
         }
     }
 
@@ -210,20 +214,20 @@ impl World {
         }
     }
 
-    fn arrive(&mut self, to: usize, parcel: Parcel) {
-        if !self.net.passes(parcel.from, to, parcel.stream_until.is_some()) {
+    fn arrive(&mut self, to: usize, packet: SimPacket) {
+        if !self.net.passes(packet.from, to, packet.stream_until.is_some()) {
             return;
         }
         if self.is_running(to) {
-            return self.receive(to, parcel);
+            return self.receive(to, packet);
         }
         let node = &mut self.nodes[to];
         if node.alive && node.inbox.len() < INBOX_MAX {
-            node.inbox.push(parcel);
+            node.inbox.push(packet);
         }
     }
 
-    pub(crate) fn receive(&mut self, to: usize, Parcel { from, bytes, stream_until }: Parcel) {
+    pub(crate) fn receive(&mut self, to: usize, SimPacket { from, bytes, stream_until }: SimPacket) {
         let path = if stream_until.is_some() { Path::Stream } else { Path::Datagram };
         let stream = stream_until.map(|until| (from, until));
         self.call(to, stream, |gossip, now, out| gossip.receive(now, &bytes, path, out));
