@@ -1,6 +1,6 @@
 //! Compiles the protobuf files in pure Rust (no `protoc`) and writes their descriptors for gRPC reflection.
 //!
-//! etcd's API and ChainFire's own are two sets: what serves the one need not serve the other.
+//! etcd's API and ChainFire's own have separate descriptor sets, because a port may serve only one of them.
 
 use std::{env, error::Error, fs, path::PathBuf};
 

@@ -1,8 +1,8 @@
-//! ChainFire's wire contract: etcd's v3 API as code, and what a range of keys is ([`KeyRange`]), on which client,
-//! server and state machine must agree to the byte.
+//! ChainFire's wire contract: the generated etcd v3 API, and [`KeyRange`], which the client, server and state
+//! machine must interpret identically.
 //!
-//! Start from the protobuf files; their comments are the documentation. The modules are named after etcd's packages;
-//! what ChainFire adds to them is [`v1`].
+//! The protobuf files hold the documentation. Modules are named after etcd's packages; ChainFire's additions
+//! are in [`v1`].
 //!
 //! ```
 //! use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
@@ -17,8 +17,8 @@ mod range;
 
 pub use range::KeyRange;
 
-/// What a key ends with that says that everything beside it has moved to another store. Nothing is written there while it
-/// exists, but by transactions that compare it.
+/// Suffix of a migration gate key, which marks the keys under its prefix as moved to another store. While the
+/// gate exists, only transactions that compare it may write under that prefix.
 pub const GATE: &str = ".photon-moved";
 
 /// Records and events.
@@ -119,7 +119,8 @@ pub mod v1 {
     tonic::include_proto!("chainfire.v1");
 }
 
-/// The encoded `FileDescriptorSet` of ChainFire's own services, for the same.
+/// The encoded `FileDescriptorSet` of ChainFire's own services, for gRPC reflection and for tests that list
+/// every RPC.
 pub const OWN_FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/own-descriptors.bin"));
 
 /// The encoded `FileDescriptorSet` of etcd's API, for gRPC reflection and for tests that list every RPC.

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-/// `range_end` of the range of every key from `key` on.
+/// The `range_end` value that means "all keys from `key` onwards".
 const FROM_KEY: &[u8] = &[0];
 
 /// A range of keys.
@@ -12,16 +12,17 @@ const FROM_KEY: &[u8] = &[0];
 pub enum KeyRange {
     /// One key.
     One(Bytes),
-    /// The keys from the first to before the second.
+    /// The half-open range `[start, end)`.
     Between(Bytes, Bytes),
-    /// The keys from this one on.
+    /// All keys greater than or equal to this one.
     From(Bytes),
 }
 
 impl KeyRange {
-    /// The range of a request's `key` and `range_end`. As in etcd, the key of one zero byte begins at the very first.
+    /// Builds a range from a request's `key` and `range_end`. As in etcd, `\0` is the smallest key.
     pub fn new(key: impl Into<Bytes>, range_end: impl Into<Bytes>) -> Self {
-        let (key, range_end) = (key.into(), range_end.into());
+        let key = key.into();
+        let range_end = range_end.into();
         match &*range_end {
             [] => Self::One(key),
             FROM_KEY => Self::From(key),
@@ -29,7 +30,7 @@ impl KeyRange {
         }
     }
 
-    /// The keys that begin with this prefix; the empty one: every key.
+    /// All keys that start with `prefix`. An empty prefix matches every key.
     pub fn prefix(prefix: impl Into<Bytes>) -> Self {
         let prefix = prefix.into();
         match prefix.iter().rposition(|byte| *byte != u8::MAX) {
@@ -76,14 +77,14 @@ impl KeyRange {
         matches!(self, Self::Between(start, end) if start >= end)
     }
 
-    /// Where the range begins.
+    /// The inclusive lower bound.
     pub fn start(&self) -> &Bytes {
         match self {
             Self::One(key) | Self::Between(key, _) | Self::From(key) => key,
         }
     }
 
-    /// Where the range ends.
+    /// The upper bound.
     pub fn end(&self) -> Bound<&Bytes> {
         match self {
             Self::One(key) => Bound::Included(key),
@@ -109,7 +110,7 @@ mod tests {
     use super::*;
 
     fn key() -> impl Strategy<Value = Vec<u8>> {
-        // Few letters, so that keys meet, and the largest byte, which has no successor.
+        // A small alphabet makes keys collide. It includes 0xff, which has no successor.
         prop::collection::vec(prop::sample::select(vec![0, b'a', b'b', u8::MAX]), 1..4)
     }
 
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn prefix_ends_before_its_successor_and_not_before_a_longer_sibling() {
+    fn prefix_range_ends_at_successor() {
         assert_eq!(KeyRange::prefix("/fiberlb/"), KeyRange::Between("/fiberlb/".into(), "/fiberlb0".into()));
         assert!(!KeyRange::prefix("/fiberlb/").contains(b"/fiberlb2/x"));
         assert_eq!(KeyRange::prefix(&b"a\xff"[..]), KeyRange::Between((&b"a\xff"[..]).into(), "b".into()));
@@ -129,18 +130,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn prefix_holds_exactly_the_keys_that_begin_with_it(prefix in key(), key in key()) {
+        fn prefix_range_matches_starts_with(prefix in key(), key in key()) {
             prop_assert_eq!(KeyRange::prefix(prefix.clone()).contains(&key), key.starts_with(&prefix));
         }
 
         #[test]
-        fn range_is_the_same_after_a_trip_through_a_request(range in range()) {
+        fn range_round_trips_through_request(range in range()) {
             let (key, end) = range.clone().into_request();
             prop_assert_eq!(KeyRange::new(key, end), range);
         }
 
         #[test]
-        fn range_that_covers_another_holds_each_of_its_keys(outer in range(), inner in range(), key in key()) {
+        fn covering_range_contains_inner_keys(outer in range(), inner in range(), key in key()) {
             if outer.covers(&inner) && inner.contains(&key) {
                 prop_assert!(outer.contains(&key));
             }
@@ -154,7 +155,7 @@ mod tests {
         }
 
         #[test]
-        fn empty_range_holds_no_key(range in range(), key in key()) {
+        fn empty_range_contains_no_key(range in range(), key in key()) {
             prop_assert!(!(range.is_empty() && range.contains(&key)));
         }
     }
