@@ -1,7 +1,7 @@
-//! `chainfire agent`: gossip and nothing else, for machines that hold none of ChainFire's data.
+//! `chainfire agent`: a gossip-only process for nodes that store no ChainFire data.
 //!
-//! An agent tells the cloud that its machine is there, and the machine who else is. It is another service than the
-//! server, with certificates of its own: an agent's certificate must not let its machine take part in consensus.
+//! An agent advertises its node to the cluster and serves the member list locally. It is a separate service
+//! with its own certificates, because an agent's certificate must not permit taking part in consensus.
 
 use chainfire_proto::v1::gossip_server::GossipServer;
 use photon_runtime::{
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::gossip::{self, Gossip, GossipConfig};
 
-/// The agent.
+/// The gossip agent service.
 #[derive(Debug)]
 pub struct Agent;
 
@@ -20,15 +20,15 @@ pub struct Agent;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AgentConfig {
-    /// Where its gRPC is, and the bounds of a request.
+    /// The gRPC listen address and request limits.
     pub server: ServerConfig,
     /// The agent's certificate.
     pub tls: TlsConfig,
-    /// Whose tokens and certificates count.
+    /// Trusted tokens and certificates.
     pub auth: AuthConfig,
-    /// What is logged, and how.
+    /// Logging settings.
     pub log: LogConfig,
-    /// Where it gossips, and what it says about itself.
+    /// The gossip address and advertised metadata.
     pub gossip: GossipConfig,
 }
 
@@ -43,30 +43,30 @@ impl Service for Agent {
     type Config = AgentConfig;
 
     fn validate(config: &AgentConfig) -> Result<(), ConfigError> {
-        listen(config)?;
+        gossip_address(config)?;
         gossip::check(&config.gossip)
     }
 
     fn examine(config: &AgentConfig, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
-        gossip::examine(&config.gossip)?;
+        gossip::preflight(&config.gossip)?;
         Ok(Vec::new())
     }
 
     async fn start(config: AgentConfig, context: Context) -> Result<Started, StartError> {
-        let listen = listen(&config)?;
-        // Judging is for those who may write the registry.
+        let listen = gossip_address(&config)?;
+        // Ignore events: only servers, which can write the registry, confirm failures.
         let (gossip, _events) = Gossip::start(&config.gossip, listen, Self::NAME, &context).await?;
-        Ok(Started::new(serve(GrpcServer::new(), gossip)))
+        Ok(Started::new(add_gossip_service(GrpcServer::new(), gossip)))
     }
 }
 
-fn listen(config: &AgentConfig) -> Result<std::net::SocketAddr, ConfigError> {
+fn gossip_address(config: &AgentConfig) -> Result<std::net::SocketAddr, ConfigError> {
     let accepted = "the address of gossip, such as 10.0.0.1:7946";
     config.gossip.listen.ok_or_else(|| ConfigError::invalid("gossip.listen", "nothing", accepted))
 }
 
-/// Adds the gossip's own service to what a port serves.
-pub(crate) fn serve(server: GrpcServer, gossip: std::sync::Arc<Gossip>) -> GrpcServer {
+/// Adds the gossip gRPC service to `server`.
+pub(crate) fn add_gossip_service(server: GrpcServer, gossip: std::sync::Arc<Gossip>) -> GrpcServer {
     let service = GossipServer::new(gossip::Service { gossip });
     server
         .descriptors(chainfire_proto::OWN_FILE_DESCRIPTOR_SET)

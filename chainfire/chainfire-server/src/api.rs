@@ -18,32 +18,30 @@ use chainfire_store::{
 use prost::Message as _;
 use tonic::{Status, transport::Channel};
 
-pub(crate) use self::{callers::Opener, leader::NeededLeader};
+pub(crate) use self::{callers::StreamCaller, leader::LeaderRequirement};
 use crate::{
-    commands::{command, makes_room},
+    commands::{command, frees_space},
     node::Node,
     status,
 };
 
-/// How often a command is proposed while users and roles change.
+/// Maximum number of attempts to propose a command while the auth revision keeps changing.
 const ATTEMPTS_MAX: usize = 5;
 
-/// On which port a request came.
+/// The port on which a request arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum From {
-    /// etcd's clients, whose users are checked.
+pub(crate) enum Origin {
+    /// The client port, where users are authenticated.
     Clients,
-    /// Another node, which has checked its client's user.
+    /// The peer port. The forwarding node has already authenticated the user.
     Peers,
 }
 
-/// What all services share.
+/// State shared by all API services on one port.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
-    /// The node.
     pub(crate) node: Arc<Node>,
-    /// Who asks it.
-    pub(crate) from: From,
+    pub(crate) origin: Origin,
 }
 
 impl Deref for Api {
@@ -55,19 +53,20 @@ impl Deref for Api {
 }
 
 impl Api {
-    /// Users and what they may do.
+    /// The current users, roles and permissions.
     pub(crate) fn auth(&self) -> Result<Arc<Auth>, Status> {
         self.store.auth().map_err(status::unreadable)
     }
 
-    /// The newest revision that this node's clients can know: that of its replica, or of a later answer.
-    pub(crate) fn newest(&self) -> i64 {
-        self.store.revision().max(self.told.load(Ordering::Relaxed))
+    /// The highest revision that this node's clients may have seen: the replica's, or a later one sent in a
+    /// response.
+    pub(crate) fn latest_visible_revision(&self) -> i64 {
+        self.store.revision().max(self.reported_revision.load(Ordering::Relaxed))
     }
 
-    /// What every answer begins with.
+    /// Builds a response header for `revision`.
     pub(crate) fn header(&self, revision: i64) -> ResponseHeader {
-        self.told.fetch_max(revision, Ordering::Relaxed);
+        self.reported_revision.fetch_max(revision, Ordering::Relaxed);
         ResponseHeader {
             cluster_id: self.cluster_id,
             member_id: self.identity.node_id,
@@ -76,19 +75,19 @@ impl Api {
         }
     }
 
-    /// The header of an answer about the present.
+    /// Builds a response header for the current revision.
     pub(crate) fn header_now(&self) -> ResponseHeader {
         self.header(self.store.revision())
     }
 
-    /// Completes a header that holds the revision alone.
-    pub(crate) fn complete(&self, header: &mut Option<ResponseHeader>) {
+    /// Fills in a header in which only the revision is set.
+    pub(crate) fn complete_header(&self, header: &mut Option<ResponseHeader>) {
         let revision = header.as_ref().map_or_else(|| self.store.revision(), |header| header.revision);
         *header = Some(self.header(revision));
     }
 
-    /// Has the leader put a command into the log and returns what came of it. If users or roles changed meanwhile, it is
-    /// done again by what they may do now.
+    /// Proposes a command through the leader and returns its outcome. If users or roles changed in the
+    /// meantime, retries with the new auth revision.
     pub(crate) async fn propose(
         &self,
         mut caller: Caller,
@@ -101,7 +100,7 @@ impl Api {
         for _attempt in 1..ATTEMPTS_MAX {
             match self.propose_once(caller.clone(), request.clone()).await {
                 Err(status) if status.message() == refusal::AUTH_OLD_REVISION.message => {}
-                answer => return answer,
+                result => return result,
             }
             self.read_index().await?;
             caller.auth_revision = self.auth()?.revision();
@@ -114,60 +113,64 @@ impl Api {
         caller: Caller,
         request: Proposal,
     ) -> Result<internal::outcome::Outcome, Status> {
-        self.leap().await?;
-        self.log(caller, request).await
+        self.bump_revision_if_restored().await?;
+        self.append_to_log(caller, request).await
     }
 
-    async fn log(&self, caller: Caller, request: Proposal) -> Result<internal::outcome::Outcome, Status> {
-        let makes_room = makes_room(&request);
+    async fn append_to_log(
+        &self,
+        caller: Caller,
+        request: Proposal,
+    ) -> Result<internal::outcome::Outcome, Status> {
+        let frees_space = frees_space(&request);
         let command = command(caller, request);
         let bytes = command.encoded_len();
         if bytes > self.requests.bytes_max {
             return Err(status::refused(refusal::REQUEST_TOO_LARGE));
         }
         let encode = || command.encode_to_vec().into();
-        let outcome = self.hosted.proposals.propose_anywhere(makes_room, bytes, encode).await;
+        let outcome = self.hosted.proposals.propose_anywhere(frees_space, bytes, encode).await;
         let outcome = Outcome::decode(outcome.map_err(status::not_proposed)?);
         status::outcome(outcome.map_err(|error| status::storage(&error))?)
     }
 
-    /// Refuses what is not well-formed or has more operations than are let in.
+    /// Rejects a malformed request, or a transaction with too many operations.
     pub(crate) fn check(&self, request: &Proposal) -> Result<(), Status> {
         check(request, self.requests.txn_ops_max).map_err(status::refused)
     }
 
-    /// Waits until this replica holds everything that was acknowledged anywhere before the call.
+    /// Waits until this replica has applied every write acknowledged before the call.
     pub(crate) async fn read_index(&self) -> Result<(), Status> {
-        let read = self.hosted.group.read_index().await;
-        read.map(drop).map_err(|error| status::no_read_index(&error))
+        let result = self.hosted.group.read_index().await;
+        result.map(drop).map_err(|error| status::no_read_index(&error))
     }
 
-    /// Runs a read that may take long where it holds up nobody else.
+    /// Runs a potentially slow read on the blocking thread pool.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce(&chainfire_store::Store) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.store.clone();
-        let read = tokio::task::spawn_blocking(move || read(&store)).await;
-        let read = read.map_err(|_stopped| status::refused(refusal::STOPPED))?;
-        read.map_err(status::unreadable)
+        let join_result = tokio::task::spawn_blocking(move || read(&store)).await;
+        let result = join_result.map_err(|_stopped| status::refused(refusal::STOPPED))?;
+        result.map_err(status::unreadable)
     }
 
-    /// The services of the node that leads, which know this one; `None` if it is this one.
+    /// Returns an authenticated peer channel to the leader, or `None` if this node is the leader.
     pub(crate) fn leader(&self) -> Result<Option<Channel>, Status> {
-        if self.leads() {
+        if self.is_leader() {
             return Ok(None);
         }
         let endpoint = self.leadership.borrow().endpoint.clone();
-        // A request that came from a node goes no further, or two that disagree would send it to and fro.
-        let endpoint = endpoint.filter(|_| self.from == From::Clients);
+        // Never forward a request twice: two nodes that disagree about the leader would loop.
+        let endpoint = endpoint.filter(|_| self.origin == Origin::Clients);
         let endpoint = endpoint.ok_or_else(|| status::refused(refusal::NO_LEADER))?;
         let channel = self.connector.leader(&endpoint);
         channel.map(Some).map_err(|error| Status::unavailable(error.to_string()))
     }
 }
 
-/// A refusal of etcd's that is not the store's.
+/// Defines an etcd error that the store does not define.
 pub(crate) const fn refusal(code: refusal::Code, message: &'static str) -> Refusal {
     Refusal { code: code as i32, message: std::borrow::Cow::Borrowed(message) }
 }

@@ -1,7 +1,6 @@
-//! The command line of `chainfire`: the server itself, and what must be done while it does not run.
+//! The `chainfire` command line: runs the server and provides administrative commands.
 //!
-//! An operator's verbs against a running cluster are `etcdctl`'s, which speaks the same API; ours are for what it does not
-//! know ([`crate::operator`]).
+//! `etcdctl` works against a running cluster. The commands in [`crate::operator`] cover what it lacks.
 
 use std::{path::PathBuf, process::ExitCode};
 
@@ -18,7 +17,7 @@ struct Cli {
     #[command(flatten)]
     options: operator::Options,
     #[command(subcommand)]
-    verb: Verb,
+    command: Command,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -34,7 +33,7 @@ const EXAMPLES: &str = "Examples:
 Set endpoints and credentials once with `photon context set`.";
 
 #[derive(Debug, Subcommand)]
-enum Verb {
+enum Command {
     /// Run a node.
     Serve(photon_runtime::ServeArgs),
     /// Run a gossip-only agent on a host that stores no ChainFire data.
@@ -69,24 +68,24 @@ enum Verb {
     },
 }
 
-/// The whole `main` of the binary.
+/// The binary's entry point.
 #[must_use]
 pub fn main() -> ExitCode {
-    let Cli { options, verb } = match Cli::try_parse() {
+    let Cli { options, command } = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => return usage(&error),
     };
-    match verb {
-        Verb::Serve(args) => photon_runtime::run_with::<ChainFire>(args),
-        Verb::Agent(args) => photon_runtime::run_with::<Agent>(args),
-        Verb::Members => operator::members(&options),
-        Verb::Member(verb) => operator::member(verb, &options),
-        Verb::Status => operator::status(&options),
-        Verb::Services { name } => operator::services(name.as_deref(), &options),
-        Verb::Gossip(verb) => operator::gossip(verb, &options),
-        Verb::Snapshot(verb) => operator::snapshot(verb, &options),
-        Verb::Completions { shell } => operator::completions(shell, Cli::command()),
-        Verb::Man { folder } => operator::manual(&folder, Cli::command()),
+    match command {
+        Command::Serve(args) => photon_runtime::run_with::<ChainFire>(args),
+        Command::Agent(args) => photon_runtime::run_with::<Agent>(args),
+        Command::Members => operator::members(&options),
+        Command::Member(command) => operator::member(command, &options),
+        Command::Status => operator::status(&options),
+        Command::Services { name } => operator::services(name.as_deref(), &options),
+        Command::Gossip(command) => operator::gossip(command, &options),
+        Command::Snapshot(command) => operator::snapshot(command, &options),
+        Command::Completions { shell } => operator::completions(shell, Cli::command()),
+        Command::Man { folder: dir } => operator::manual(&dir, Cli::command()),
     }
 }
 
@@ -95,20 +94,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_consistent() {
+    fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn options_stand_before_or_behind_the_verb() {
-        for words in [
+    fn global_options_parse_before_and_after_subcommand() {
+        for args in [
             &["--endpoints", "http://a:1", "members"][..],
             &["members", "--endpoints", "http://a:1", "--timeout-ms", "5"],
             &["gossip", "keys", "list", "--token-file", "t", "--timeout-s", "5"],
             &["snapshot", "status", "file", "--output", "json"],
             &["member", "list"],
         ] {
-            assert!(Cli::try_parse_from(["chainfire"].iter().chain(words)).is_ok(), "{words:?}");
+            assert!(Cli::try_parse_from(["chainfire"].iter().chain(args)).is_ok(), "{args:?}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Encodes ChainFire's commands and applies them to a region's replica.
 //!
-//! A command always names its caller, an unknown one by an empty name: so no command begins with the byte by which a
-//! node knows its own entries, the audits.
+//! Every command includes its caller, with an empty name if anonymous. This ensures that no encoded command
+//! starts with the byte that marks an audit entry.
 
 use bytes::Bytes;
 use chainfire_store::{
@@ -12,7 +12,7 @@ use flaredb_engine::{Applied, EngineError, Entry, Region};
 use flaredb_node::Commands;
 use prost::Message as _;
 
-/// The store as a host of replicas drives it.
+/// Adapts the store to the Raft host's [`Commands`] interface.
 #[derive(Debug)]
 pub(crate) struct StoreCommands(pub(crate) Store);
 
@@ -31,17 +31,16 @@ impl Commands for StoreCommands {
 
     fn makes_room(&self, command: &[u8]) -> bool {
         let decoded = Command::decode(command).ok().and_then(|command| command.request);
-        decoded.is_some_and(|request| makes_room(&request))
+        decoded.is_some_and(|request| frees_space(&request))
     }
 }
 
-/// The command of a caller.
 pub(crate) fn command(caller: Caller, request: Request) -> Command {
     Command { caller: Some(caller), request: Some(request) }
 }
 
-/// Commands that are small and let something be forgotten: how an operator gets room back.
-pub(crate) fn makes_room(request: &Request) -> bool {
+/// Whether a command is allowed when the disk is full: it is small and is needed to reclaim space.
+pub(crate) fn frees_space(request: &Request) -> bool {
     matches!(
         request,
         Request::DeleteRange(_)
@@ -64,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_command_is_taken_for_an_audit_of_the_node() {
+    fn encoded_commands_are_not_mistaken_for_audits() {
         let requests = [
             Request::Put(PutRequest::default()),
             Request::LeaseRevoke(LeaseRevokeRequest::default()),

@@ -1,5 +1,5 @@
-//! ChainFire's own part of the configuration: where etcd's clients find it, and the bounds of its database. Who the node
-//! is, its peers and its timing are what every node has, see [`flaredb_node::config`].
+//! ChainFire's client port and storage settings. Node identity, peers and Raft timing are in
+//! [`flaredb_node::config`].
 
 mod retention;
 
@@ -18,126 +18,130 @@ pub use self::retention::CompactionMode;
 pub(crate) use self::retention::Retention;
 use crate::gossip::{self, GossipConfig};
 
-/// With less, the database would do nothing but flush and merge its files.
+/// With less memory, the database would spend all its time flushing and compacting.
 const MEMORY_BYTES_MIN: u64 = 64 << 20;
-/// With less, what a leader has to say of many leases at once would not fit.
+/// With a lower limit, the leader's batched lease commands would not fit.
 const REQUEST_BYTES_MIN: usize = 64 << 10;
-/// As etcd's: more often, it would be a load by itself.
+/// Matches etcd. More frequent notifications would be a significant load.
 const WATCH_PROGRESS_MS_MIN: usize = 100;
 /// A day.
 const WATCH_PROGRESS_MS_MAX: usize = 86_400_000;
-/// A request that is too large by no more than this is read, and refused in etcd's words.
+/// A request that exceeds the limit by up to this much is still decoded, so that it gets etcd's "too large"
+/// error.
 const EXCESS_BYTES: usize = 512 << 10;
 
 /// The whole configuration of a `chainfire serve` process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Where peers find this node, and the bounds of a request.
+    /// The peer listen address and request limits.
     pub server: ServerConfig,
     /// The node's certificate.
     pub tls: TlsConfig,
-    /// Whose tokens and certificates count among the nodes.
+    /// Tokens and certificates trusted on the peer port.
     pub auth: AuthConfig,
-    /// What is logged, and how.
+    /// Logging settings.
     pub log: LogConfig,
-    /// Who this node is. `node.endpoint` is etcd's peer URL.
+    /// The node's identity. `node.endpoint` is etcd's peer URL.
     pub node: NodeConfig,
-    /// Where etcd's clients find it.
+    /// The etcd client port.
     pub client: ClientConfig,
-    /// Which cluster it belongs to.
+    /// The cluster that the node belongs to.
     pub cluster: ClusterConfig,
-    /// Bounds of the database.
+    /// Storage limits.
     pub storage: StorageConfig,
-    /// Timing of the consensus.
+    /// Raft timing.
     pub raft: RaftConfig,
-    /// Whether the node gossips; by it the cluster learns which machines are there.
+    /// Optional gossip, by which the cluster discovers which nodes are alive.
     pub gossip: GossipConfig,
 }
 
-/// Where etcd's clients find this node.
+/// Settings of the etcd client port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ClientConfig {
-    /// Address of the port for etcd's clients.
+    /// The listen address.
     pub listen: SocketAddr,
-    /// Who may connect: `mutual` whoever has a certificate of the cloud, `server` everybody, over TLS, `off` everybody,
-    /// in plaintext. Who may do what is etcd's auth.
+    /// The TLS mode: `mutual` requires a client certificate from the cloud's CA, `server` accepts any client
+    /// over TLS, and `off` accepts any client in plaintext. Authorization is left to etcd's users and roles.
     pub tls: OpenTls,
-    /// The oldest TLS that is spoken there: etcd's own client 3.5.0 to 3.5.7 knows none newer than 1.2.
+    /// The minimum TLS version. etcd's client 3.5.0 to 3.5.7 supports at most TLS 1.2.
     pub tls_min_version: TlsVersion,
-    /// The URLs by which clients reach that port, as the member list names them; empty: `client.listen` itself.
+    /// The client URLs advertised in the member list. If empty, derived from `client.listen`.
     pub urls: Vec<String>,
-    /// Bytes of a request, at most 16 MiB and no more than `storage.proposals_bytes_max`; more are refused. The largest
-    /// batch of the metadata store fits into the default, for which etcd's own of 1.5 MiB would have to be raised. A watch
-    /// tells of a transaction in one message, unless it takes fragments; where clients watch that read 4 MiB at most, as is
-    /// gRPC's default, this should be less.
+    /// Maximum request size, at most 16 MiB and at most `storage.proposals_bytes_max`. The default fits the
+    /// metadata store's largest batch, which etcd's default of 1.5 MiB does not.
+    ///
+    /// A watch without fragmentation delivers a transaction in one message. Lower this limit if watching
+    /// clients use gRPC's default maximum of 4 MiB.
     pub request_bytes_max: usize,
-    /// Compares or operations of one list of a transaction, at most 2,048. The same is true of it, and etcd's 128.
+    /// Maximum number of compares or operations in each list of a transaction, at most 2,048. The default
+    /// fits the metadata store's largest batch, which etcd's default of 128 does not.
     pub txn_ops_max: usize,
-    /// How long a user's token is good after its last use at this node, or after it was given out.
+    /// How long an auth token stays valid after it was issued or last used on this node.
     pub token_ttl_s: u32,
-    /// How often a watch that asks for it is told up to which revision it has got everything, while it has nothing else to
-    /// say: 100 to a day.
+    /// Interval between progress notifications on an idle watch that requested them, from 100 ms to one day.
     pub watch_progress_interval_ms: u64,
 }
 
-/// What a client's request may be.
+/// Size limits for client requests.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestLimits {
-    /// Bytes of the command that it becomes.
+    /// Maximum size of the encoded command.
     pub(crate) bytes_max: usize,
-    /// Compares or operations of one list of a transaction.
+    /// Maximum number of compares or operations in each list of a transaction.
     pub(crate) txn_ops_max: usize,
 }
 
 impl RequestLimits {
-    /// Largest message that is read.
+    /// The largest gRPC message that is decoded.
     pub(crate) fn message_bytes_max(self) -> usize {
         self.bytes_max + EXCESS_BYTES
     }
 }
 
-/// Bounds of the database.
+/// Storage limits and retention.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct StorageConfig {
-    /// Memory for caches and for writes that are not in the database's files yet. The process takes some 100 MiB
-    /// more, and what the requests take that are under way.
+    /// Memory for caches and unflushed writes. The process uses about 100 MiB more, plus memory for in-flight
+    /// requests.
     pub memory_bytes: u64,
-    /// Writes that may be under way at once; more wait.
+    /// Maximum number of in-flight writes. Further writes wait.
     pub proposals_max: u32,
-    /// How long they wait at most, before they are refused as too many.
+    /// How long a write waits for a slot before it is rejected with "too many requests".
     pub proposal_wait_ms: u64,
-    /// Bytes of the writes that are under way or wait; more are refused at once.
+    /// Maximum total size of in-flight and waiting writes. Further writes are rejected immediately.
     pub proposals_bytes_max: u64,
-    /// Watches that may be open at once; more are cancelled as they are created.
+    /// Maximum number of open watches. Further watches are cancelled on creation.
     pub watches_max: u32,
-    /// Bytes of the disk that stay free: below them nothing new is written, so that what is under way and the node's
-    /// own votes always have room. As many are held by a file, out of everybody else's reach. 0 keeps no reserve.
+    /// Free disk space below which new writes are rejected, so that in-flight writes and Raft votes can
+    /// always be stored. A reserve file of the same size protects space from other processes. 0 disables the
+    /// reserve.
     pub space_low_bytes: u64,
-    /// How often the leader has the replicas compare a part of what they hold.
+    /// Interval between audits, in which the leader has the replicas compare part of their data.
     pub audit_interval_ms: u64,
-    /// Bytes of rows in such a part; the next one goes on behind it.
+    /// Bytes of rows compared per audit. The next audit continues from there.
     pub audit_bytes_max: u64,
-    /// How often, at the latest, the state is flushed, so that the log before it can go.
+    /// Maximum interval between state flushes, after which the log can be truncated.
     pub checkpoint_interval_ms: u64,
-    /// Log entries that stay after that, for followers that were away; one that was away for longer gets a snapshot.
+    /// Number of log entries retained after a checkpoint for lagging followers. A follower that is further
+    /// behind gets a snapshot.
     pub log_entries_kept: u64,
-    /// Bytes of them: fewer entries stay where they are large.
+    /// Maximum total size of the retained log entries.
     pub log_bytes_kept: u64,
-    /// By what the leader compacts history: `periodic`, by its age, or `revision`, by the number of revisions.
+    /// How the leader compacts history: `periodic` (by age) or `revision` (by number of revisions).
     pub auto_compaction_mode: CompactionMode,
-    /// What of history stays at least: a time such as `10m` or `24h` (a bare number is one of hours), or a number of
-    /// revisions. `0` keeps all of it until a client compacts it. The node that leads goes by its own value.
+    /// Minimum history to retain: a duration such as `10m` or `24h` (a bare number means hours), or a number
+    /// of revisions. `0` retains everything until a client compacts. The leader's value applies.
     #[serde(deserialize_with = "retention::text")]
     pub auto_compaction_retention: String,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        // openraft tells every step of an election and every unanswered heartbeat; the Raft host tells who leads and
-        // who is silent.
+        // openraft logs every election step and missed heartbeat. The Raft host already logs leader changes
+        // and unreachable peers.
         let log = LogConfig { filter: "info,openraft=error".to_owned(), ..LogConfig::default() };
         Self {
             server: ServerConfig::default(),
@@ -201,12 +205,11 @@ impl StorageConfig {
         self.memory_bytes / 10
     }
 
-    /// How often replicas are compared, and how much of them at once.
+    /// The interval and size of replica audits.
     pub(crate) fn audits(&self) -> Schedule {
         Schedule { every: Duration::from_millis(self.audit_interval_ms), bytes_max: self.audit_bytes_max }
     }
 
-    /// The bounds of writes.
     pub(crate) fn write_limits(&self) -> WriteLimits {
         WriteLimits {
             proposals_max: self.proposals_max,
@@ -217,7 +220,7 @@ impl StorageConfig {
 }
 
 impl ClientConfig {
-    /// The URLs of a port that is bound at `address`.
+    /// The client URLs to advertise when the port is bound to `address`.
     pub(crate) fn urls_at(&self, address: SocketAddr) -> Vec<String> {
         let scheme = if self.tls == OpenTls::Off { "http" } else { "https" };
         match self.urls.is_empty() {
@@ -240,10 +243,10 @@ impl ClientConfig {
 }
 
 impl Config {
-    /// Checks what the types do not say.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// The first field that is wrong, what was found and what would be accepted.
+    /// Returns the first invalid field, with its value and the accepted values.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.node.check(&self.cluster)?;
         self.check_storage()?;
@@ -271,16 +274,16 @@ impl Config {
         let request_bytes = proposals_bytes.min(COMMAND_BYTES_MAX);
         let token_ttl_s = usize::try_from(client.token_ttl_s).unwrap_or(usize::MAX);
         let progress_ms = usize::try_from(client.watch_progress_interval_ms).unwrap_or(usize::MAX);
-        let bounded = [
+        let limits = [
             ("client.request_bytes_max", client.request_bytes_max, REQUEST_BYTES_MIN, request_bytes),
             ("client.txn_ops_max", client.txn_ops_max, 1, TXN_OPS_MAX),
             ("client.token_ttl_s", token_ttl_s, 1, usize::MAX),
             ("client.watch_progress_interval_ms", progress_ms, WATCH_PROGRESS_MS_MIN, WATCH_PROGRESS_MS_MAX),
         ];
-        let wrong = |&(_, found, least, most): &(_, usize, _, _)| !(least..=most).contains(&found);
-        match bounded.into_iter().find(wrong) {
-            Some((field, found, least, most)) => {
-                Err(ConfigError::invalid(field, found.to_string(), format!("{least} to {most}")))
+        let is_out_of_range = |&(_, value, min, max): &(_, usize, _, _)| !(min..=max).contains(&value);
+        match limits.into_iter().find(is_out_of_range) {
+            Some((field, value, min, max)) => {
+                Err(ConfigError::invalid(field, value.to_string(), format!("{min} to {max}")))
             }
             None => Ok(()),
         }
@@ -319,7 +322,7 @@ mod tests {
     type Change = fn(&mut Config);
 
     #[test]
-    fn limits_of_requests_that_the_cluster_could_not_keep_are_refused() {
+    fn out_of_range_request_limits_are_rejected() {
         assert_eq!(Config::default().check_requests().map_err(|error| error.to_string()), Ok(()));
         let cases: [(&str, Change); 7] = [
             ("client.request_bytes_max", |config| config.client.request_bytes_max = 1_000),

@@ -1,13 +1,15 @@
 //! Lease deadlines, as tracked by the leader of one term.
 //!
-//! Pure: the time is an argument, of a clock that only goes forward. Nothing here outlives the leader's term, and who
-//! comes after it does not know who was kept alive; it gives every lease its whole time again. So that a lease whose
-//! holder is gone is not held on from one leader to the next, what is left of it goes into the log when half of its time
-//! is gone and with every further eighth; the next leader gives it that. A holder that renews in time, as etcd's clients
-//! do after a third, costs no entry. One that comes later is answered when the log says that it has its whole time.
+//! No I/O: monotonic time is passed in. The state lasts for one term, and a new leader does not know when
+//! leases were last renewed, so by default it restarts each TTL.
 //!
-//! Grants are looked through in their order, and nothing else moves that look on: a lease that somebody asks for is known
-//! from then on, and hides none that was granted before it.
+//! To stop an abandoned lease from surviving repeated leader changes, its remaining time is *checkpointed* to
+//! the log at half of the TTL and after each further eighth. The next leader starts from the checkpoint. A
+//! client that renews on time (etcd clients renew after a third) causes no log entry. A later renewal is
+//! acknowledged only after the checkpoint has been reset in the log.
+//!
+//! Grants are scanned in log order, and only the scan advances its cursor. A lease that is tracked early
+//! because a client used it therefore hides no earlier grant.
 
 #[cfg(test)]
 mod properties;
@@ -26,226 +28,245 @@ use chainfire_store::{
 
 use crate::planted;
 
-/// The leases of the store, and when each of them ends.
+/// The store's leases and their expiry times.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
-    leases: HashMap<i64, Kept>,
-    /// Those that are not ending already, the next one first.
+    leases: HashMap<i64, TrackedLease>,
+    /// Leases by deadline, excluding those whose expiry has been proposed.
     queue: BTreeSet<(Duration, i64)>,
-    /// Those of which the log is to say what is left, the next one first.
-    unsaid: BTreeSet<(Duration, i64)>,
-    /// All grants up to this one were looked at.
-    looked_at: u64,
+    /// Leases by the time of their next checkpoint.
+    checkpoint_queue: BTreeSet<(Duration, i64)>,
+    /// The epoch up to which all grants have been scanned.
+    scan_cursor: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Kept {
+struct TrackedLease {
     ttl_s: i64,
     epoch: u64,
     deadline: Duration,
-    /// The least that the log may say is left of it.
-    said: Duration,
-    /// When the log is to say it anew.
-    say_at: Option<Duration>,
-    /// It was kept alive, and the log does not say so yet.
-    late: bool,
-    /// Its end has been proposed; whether it comes, nobody knows yet.
-    ending: bool,
+    /// The remaining time in the last proposed checkpoint: a lower bound on the value in the log.
+    checkpointed: Duration,
+    /// When the next checkpoint is due.
+    checkpoint_at: Option<Duration>,
+    /// The lease was renewed after a checkpoint, and the checkpoint's reset is not committed yet.
+    reset_pending: bool,
+    /// Expiry has been proposed and its outcome is not known yet.
+    expiring: bool,
 }
 
-impl Kept {
+impl TrackedLease {
     fn new(lease: &Lease, now: Duration) -> Self {
-        let said = said(lease);
-        let (ttl_s, epoch) = (lease.ttl_s, lease.epoch);
-        let kept = Self { ttl_s, epoch, deadline: now, said, say_at: None, late: false, ending: false };
-        kept.until(now + said)
+        let checkpointed = checkpointed_remaining(lease);
+        let ttl_s = lease.ttl_s;
+        let epoch = lease.epoch;
+        let tracked = Self {
+            ttl_s,
+            epoch,
+            deadline: now,
+            checkpointed,
+            checkpoint_at: None,
+            reset_pending: false,
+            expiring: false,
+        };
+        tracked.with_deadline(now + checkpointed)
     }
 
-    fn whole(&self) -> Duration {
-        whole(self.ttl_s)
+    fn ttl(&self) -> Duration {
+        ttl_duration(self.ttl_s)
     }
 
-    /// With this deadline.
-    fn until(self, deadline: Duration) -> Self {
-        let step = self.whole() / STEPS;
-        let next = self.said.saturating_sub(step).min(step * STEPS / 2);
-        let say_at = deadline.checked_sub(next).filter(|_| !next.is_zero());
-        Self { deadline, say_at, ending: false, ..self }
+    /// Sets the deadline and schedules the next checkpoint.
+    fn with_deadline(self, deadline: Duration) -> Self {
+        let step = self.ttl() / CHECKPOINT_STEPS;
+        let next = self.checkpointed.saturating_sub(step).min(step * CHECKPOINT_STEPS / 2);
+        let checkpoint_at = deadline.checked_sub(next).filter(|_| !next.is_zero());
+        Self { deadline, checkpoint_at, expiring: false, ..self }
     }
 }
 
-/// What came of keeping a lease alive.
+/// The result of a keep-alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Renewal {
-    /// It has its whole time again.
+    /// The lease has its full TTL again.
     Renewed {
-        /// Its time.
+        /// The granted TTL.
         ttl_s: i64,
     },
-    /// Its end is under way, or the log must say first that it has its whole time again.
-    Undecided,
-    /// It is not known here.
+    /// An expiry or checkpoint reset must complete first.
+    Pending,
+    /// The lease is not tracked.
     Unknown,
 }
 
-/// What is left of a lease.
+/// A lease's granted and remaining time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Left {
-    /// Its whole time.
+pub(crate) struct TimeToLive {
     pub(crate) ttl_s: i64,
-    /// What is left of it.
-    pub(crate) left: Duration,
+    pub(crate) remaining: Duration,
 }
 
-/// The log says what is left with each of so many parts of a lease's time, in its second half.
-const STEPS: u32 = 8;
+/// In the second half of its TTL, a lease is checkpointed at intervals of the TTL divided by this.
+const CHECKPOINT_STEPS: u32 = 8;
 
-fn whole(ttl_s: i64) -> Duration {
+fn ttl_duration(ttl_s: i64) -> Duration {
     Duration::from_secs(u64::try_from(ttl_s).unwrap_or_default())
 }
 
-/// What the log says is left of a lease.
-fn said(lease: &Lease) -> Duration {
+/// The remaining time in the lease's checkpoint, or its full TTL if it has no checkpoint.
+fn checkpointed_remaining(lease: &Lease) -> Duration {
     match lease.left_ms {
-        0 => whole(lease.ttl_s),
+        0 => ttl_duration(lease.ttl_s),
         left_ms => Duration::from_millis(left_ms),
     }
 }
 
-/// As the log has it; what is nothing would be everything.
-fn left_ms(left: Duration) -> u64 {
-    u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1)
+/// Encodes a remaining time for a checkpoint. Never 0, which would mean the full TTL.
+fn left_ms(remaining: Duration) -> u64 {
+    u64::try_from(remaining.as_millis()).unwrap_or(u64::MAX).max(1)
 }
 
 impl Deadlines {
-    /// The grant up to which all were looked at.
-    pub(crate) fn looked_at(&self) -> u64 {
-        self.looked_at
+    /// The epoch up to which all grants have been scanned.
+    pub(crate) fn scan_cursor(&self) -> u64 {
+        self.scan_cursor
     }
 
-    /// Takes in leases that were found behind [`Deadlines::looked_at`], in the order of their grants; whether that has
-    /// moved on. `applied` is a position that the store had reached before the look: the place of a lease that was granted
-    /// anew during it says nothing of what is before that.
-    pub(crate) fn look_at(&mut self, granted: &[Lease], applied: u64, now: Duration) -> bool {
-        granted.iter().for_each(|lease| self.learn(lease, now));
-        let seen = granted.iter().map(|lease| lease.epoch).filter(|epoch| *epoch <= applied).max();
-        let before = self.looked_at;
-        self.looked_at = before.max(seen.unwrap_or_default());
-        self.looked_at > before
+    /// Tracks the leases that a scan found after [`Deadlines::scan_cursor`], in grant order. Returns whether
+    /// the cursor advanced.
+    ///
+    /// `applied` is a log index that the store had reached before the scan. The cursor never passes it,
+    /// because a lease granted again during the scan does not prove that all earlier grants were seen.
+    pub(crate) fn record_scan(&mut self, granted: &[Lease], applied: u64, now: Duration) -> bool {
+        granted.iter().for_each(|lease| self.track(lease, now));
+        let last_epoch = granted.iter().map(|lease| lease.epoch).filter(|epoch| *epoch <= applied).max();
+        let old_cursor = self.scan_cursor;
+        self.scan_cursor = old_cursor.max(last_epoch.unwrap_or_default());
+        self.scan_cursor > old_cursor
     }
 
-    /// Takes in one lease, with what the log says is left of it.
-    pub(crate) fn learn(&mut self, lease: &Lease, now: Duration) {
+    /// Starts tracking a lease from its checkpointed remaining time, unless it is already tracked.
+    pub(crate) fn track(&mut self, lease: &Lease, now: Duration) {
         if planted::hides_older_leases() {
-            self.looked_at = self.looked_at.max(lease.epoch);
+            self.scan_cursor = self.scan_cursor.max(lease.epoch);
         }
-        if self.leases.get(&lease.id).is_none_or(|known| known.epoch < lease.epoch) {
-            self.set(lease.id, Kept::new(lease, now));
+        if self.leases.get(&lease.id).is_none_or(|tracked| tracked.epoch < lease.epoch) {
+            self.set(lease.id, TrackedLease::new(lease, now));
         }
     }
 
-    /// Lets go of a lease that is gone.
+    /// Stops tracking a deleted lease.
     pub(crate) fn forget(&mut self, id: i64) {
-        if let Some(kept) = self.leases.remove(&id) {
-            self.queue.remove(&(kept.deadline, id));
-            self.unsaid.remove(&(kept.say_at.unwrap_or_default(), id));
+        if let Some(tracked) = self.leases.remove(&id) {
+            self.queue.remove(&(tracked.deadline, id));
+            self.checkpoint_queue.remove(&(tracked.checkpoint_at.unwrap_or_default(), id));
         }
     }
 
-    fn set(&mut self, id: i64, kept: Kept) {
+    fn set(&mut self, id: i64, tracked: TrackedLease) {
         self.forget(id);
-        self.queue.insert((kept.deadline, id));
-        self.unsaid.extend(kept.say_at.map(|at| (at, id)));
-        self.leases.insert(id, kept);
+        self.queue.insert((tracked.deadline, id));
+        self.checkpoint_queue.extend(tracked.checkpoint_at.map(|at| (at, id)));
+        self.leases.insert(id, tracked);
     }
 
-    /// Gives a lease its whole time again.
+    /// Resets a lease to its full TTL.
     pub(crate) fn renew(&mut self, id: i64, now: Duration) -> Renewal {
-        let Some(kept) = self.leases.get(&id).copied() else { return Renewal::Unknown };
-        if kept.ending {
-            return Renewal::Undecided;
+        let Some(tracked) = self.leases.get(&id).copied() else { return Renewal::Unknown };
+        if tracked.expiring {
+            return Renewal::Pending;
         }
-        if kept.said < kept.whole() {
-            self.set(id, Kept { late: true, say_at: Some(Duration::ZERO), ..kept });
-            return Renewal::Undecided;
+        if tracked.checkpointed < tracked.ttl() {
+            self.set(
+                id,
+                TrackedLease { reset_pending: true, checkpoint_at: Some(Duration::ZERO), ..tracked },
+            );
+            return Renewal::Pending;
         }
-        self.set(id, kept.until(now + kept.whole()));
-        Renewal::Renewed { ttl_s: kept.ttl_s }
+        self.set(id, tracked.with_deadline(now + tracked.ttl()));
+        Renewal::Renewed { ttl_s: tracked.ttl_s }
     }
 
-    /// Gives every lease again what a new leader would give it: while nobody was there to hear them, they may have been
-    /// kept alive.
+    /// Restarts every lease from its checkpoint, as a new leader would. Used after a stall, during which
+    /// keep-alives may have been missed.
     pub(crate) fn renew_all(&mut self, now: Duration) {
-        for (id, kept) in self.leases.clone() {
-            if !kept.ending && !kept.late {
-                self.set(id, kept.until(now + kept.said));
+        for (id, tracked) in self.leases.clone() {
+            if !tracked.expiring && !tracked.reset_pending {
+                self.set(id, tracked.with_deadline(now + tracked.checkpointed));
             }
         }
     }
 
-    /// What the log is to say of leases, at most so many. A lease that was kept alive has its whole time.
-    pub(crate) fn unsaid(&mut self, now: Duration, most: usize) -> Vec<LeaseLeft> {
-        let ids: Vec<_> = self.unsaid.iter().take_while(|(at, _)| *at <= now).take(most).copied().collect();
-        let unsaid = ids.into_iter().filter_map(|(_, id)| {
-            let kept = self.leases.get(&id).copied()?;
-            let lease = Some(LeaseEpoch { id, epoch: kept.epoch });
-            if kept.late {
+    /// Returns up to `limit` checkpoints to propose. A renewed lease gets `left_ms` 0, which restores its
+    /// full TTL.
+    pub(crate) fn due_checkpoints(&mut self, now: Duration, limit: usize) -> Vec<LeaseLeft> {
+        let ids: Vec<_> =
+            self.checkpoint_queue.iter().take_while(|(at, _)| *at <= now).take(limit).copied().collect();
+        let checkpoints = ids.into_iter().filter_map(|(_, id)| {
+            let tracked = self.leases.get(&id).copied()?;
+            let lease = Some(LeaseEpoch { id, epoch: tracked.epoch });
+            if tracked.reset_pending {
                 return Some(LeaseLeft { lease, left_ms: 0 });
             }
-            // Whether the log has it, is not known soon; it counts from now on.
-            let said = kept.deadline.saturating_sub(now).min(kept.said);
-            self.set(id, Kept { said, ..kept }.until(kept.deadline));
-            Some(LeaseLeft { lease, left_ms: left_ms(said) })
+            // The proposal's outcome may stay unknown for a while, so assume that it commits.
+            let checkpointed = tracked.deadline.saturating_sub(now).min(tracked.checkpointed);
+            self.set(id, TrackedLease { checkpointed, ..tracked }.with_deadline(tracked.deadline));
+            Some(LeaseLeft { lease, left_ms: left_ms(checkpointed) })
         });
-        unsaid.collect()
+        checkpoints.collect()
     }
 
-    /// The log says this of leases.
-    pub(crate) fn said(&mut self, leases: &[LeaseLeft], now: Duration) {
-        for (said, lease) in leases.iter().filter_map(|said| Some((said, said.lease.as_ref()?))) {
-            let kept = self.leases.get(&lease.id).copied();
-            if let Some(kept) = kept.filter(|kept| said.left_ms == 0 && kept.epoch == lease.epoch) {
-                let whole = Kept { said: kept.whole(), late: false, ..kept };
-                self.set(lease.id, whole.until(now + kept.whole()));
+    /// Records that these checkpoints were committed.
+    pub(crate) fn checkpoints_committed(&mut self, leases: &[LeaseLeft], now: Duration) {
+        for (checkpoint, lease) in
+            leases.iter().filter_map(|checkpoint| Some((checkpoint, checkpoint.lease.as_ref()?)))
+        {
+            let tracked = self.leases.get(&lease.id).copied();
+            if let Some(tracked) =
+                tracked.filter(|tracked| checkpoint.left_ms == 0 && tracked.epoch == lease.epoch)
+            {
+                let renewed = TrackedLease { checkpointed: tracked.ttl(), reset_pending: false, ..tracked };
+                self.set(lease.id, renewed.with_deadline(now + tracked.ttl()));
             }
         }
     }
 
-    /// Leases whose time is over and that nobody has kept alive, at most so many; their end is under way from now on.
-    pub(crate) fn due(&mut self, now: Duration, most: usize) -> Vec<LeaseEpoch> {
-        let over = self.queue.iter().take_while(|(deadline, _)| *deadline <= now);
-        let over = over.filter(|(_, id)| self.leases.get(id).is_some_and(|kept| !kept.late));
-        let due: Vec<_> = over.take(most).copied().collect();
+    /// Returns up to `limit` expired leases and marks them as expiring.
+    pub(crate) fn take_expired(&mut self, now: Duration, limit: usize) -> Vec<LeaseEpoch> {
+        let expired = self.queue.iter().take_while(|(deadline, _)| *deadline <= now);
+        let expired =
+            expired.filter(|(_, id)| self.leases.get(id).is_some_and(|tracked| !tracked.reset_pending));
+        let due: Vec<_> = expired.take(limit).copied().collect();
         let mut leases = Vec::with_capacity(due.len());
-        for place in due {
-            self.queue.remove(&place);
-            if let Some(kept) = self.leases.get_mut(&place.1) {
-                kept.ending = true;
-                leases.push(LeaseEpoch { id: place.1, epoch: kept.epoch });
-                self.unsaid.remove(&(kept.say_at.take().unwrap_or_default(), place.1));
+        for entry in due {
+            self.queue.remove(&entry);
+            if let Some(tracked) = self.leases.get_mut(&entry.1) {
+                tracked.expiring = true;
+                leases.push(LeaseEpoch { id: entry.1, epoch: tracked.epoch });
+                self.checkpoint_queue.remove(&(tracked.checkpoint_at.take().unwrap_or_default(), entry.1));
             }
         }
         leases
     }
 
-    /// A lease whose end was proposed is still there: it is due again.
-    pub(crate) fn still_there(&mut self, asked: &LeaseEpoch) {
-        let kept = self.leases.get(&asked.id).copied();
-        if let Some(kept) = kept.filter(|kept| kept.ending && kept.epoch == asked.epoch) {
-            self.set(asked.id, kept.until(kept.deadline));
+    /// Requeues a lease that still exists after its expiry was proposed.
+    pub(crate) fn expiry_failed(&mut self, lease: &LeaseEpoch) {
+        let tracked = self.leases.get(&lease.id).copied();
+        if let Some(tracked) = tracked.filter(|tracked| tracked.expiring && tracked.epoch == lease.epoch) {
+            self.set(lease.id, tracked.with_deadline(tracked.deadline));
         }
     }
 
-    /// A lease whose end was proposed is gone.
-    pub(crate) fn ended(&mut self, asked: &LeaseEpoch) {
-        if self.leases.get(&asked.id).is_some_and(|kept| kept.epoch == asked.epoch) {
-            self.forget(asked.id);
+    /// Stops tracking a lease whose expiry was committed.
+    pub(crate) fn expiry_committed(&mut self, lease: &LeaseEpoch) {
+        if self.leases.get(&lease.id).is_some_and(|tracked| tracked.epoch == lease.epoch) {
+            self.forget(lease.id);
         }
     }
 
-    /// What is left of a lease; `None`: it is not known here.
-    pub(crate) fn left(&self, id: i64, now: Duration) -> Option<Left> {
-        let kept = self.leases.get(&id)?;
-        Some(Left { ttl_s: kept.ttl_s, left: kept.deadline.saturating_sub(now) })
+    /// Returns `None` if the lease is not tracked.
+    pub(crate) fn time_to_live(&self, id: i64, now: Duration) -> Option<TimeToLive> {
+        let tracked = self.leases.get(&id)?;
+        Some(TimeToLive { ttl_s: tracked.ttl_s, remaining: tracked.deadline.saturating_sub(now) })
     }
 }

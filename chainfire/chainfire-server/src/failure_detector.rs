@@ -1,9 +1,8 @@
-//! The failure detector: the leader turns gossip's suspicions into verdicts, which nothing else writes.
+//! The failure detector: the leader turns gossip's failure hints into verdicts. Nothing else writes verdicts.
 //!
-//! While this node leads, a `Judge` takes the hints. It has the node in question asked over another way than gossip's, a
-//! call to its process over TCP and TLS, several times; what it decides goes through the log, from this node's own
-//! leadership alone, and comes back by the registry, which is read anew for each decision. Who votes in consensus is no
-//! business of it.
+//! While this node is the leader, a [`FailureConfirmer`] receives the hints and probes the suspect several
+//! times with a gRPC call, independently of gossip. Verdicts are proposed only locally, never forwarded, and
+//! the registry is read again before each decision. Verdicts do not affect Raft membership.
 
 mod metrics;
 mod records;
@@ -15,7 +14,9 @@ use std::{
 };
 
 use chainfire_client::registry::{self, Catalog};
-use chainfire_gossip::{Event, FailureConfirmer, Metadata, NodeId, Question, Rules, Status, Step, Verdict};
+use chainfire_gossip::{
+    Event, FailureConfirmer, LivenessProbe, Metadata, NodeId, Rules, Status, Step, Verdict,
+};
 use chainfire_proto::{
     etcdserverpb::{DeleteRangeRequest, PutRequest},
     v1::{IdentifyRequest, gossip_client::GossipClient},
@@ -29,53 +30,53 @@ use tonic::transport::Channel;
 pub(crate) use self::metrics::Metrics;
 use self::records::{census, down, names};
 use crate::{
-    commands::{command, makes_room},
+    commands::{command, frees_space},
     gossip::{Gossip, now_ms},
     node::Node,
     status,
 };
 
-/// The registry is looked at as often at least: a proposal of which nobody heard may have been committed after all.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// A verdict on a node that nobody names any more is taken out after this; gossip forgets as late.
-const FORGOTTEN_AFTER_MS: u64 = 3_600_000;
+/// Maximum interval between registry reads. A proposal with an unknown outcome may have been committed.
+const REGISTRY_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Age at which a verdict is deleted if its node is no longer known. Matches gossip's `forget_after`.
+const VERDICT_RETENTION_MS: u64 = 3_600_000;
 
-/// Where verdicts are made.
+/// Confirms node failures and commits verdicts.
 #[derive(Debug, Clone)]
 pub(crate) struct FailureDetector {
     node: Arc<Node>,
     gossip: Arc<Gossip>,
     rules: Rules,
     metrics: Metrics,
-    began: Instant,
+    started_at: Instant,
 }
 
-/// One term of this node's leadership.
+/// The detector's state during one term as leader.
 #[derive(Debug)]
 struct Session {
     term: u64,
-    judge: FailureConfirmer,
-    questions: JoinSet<(Question, bool)>,
+    confirmer: FailureConfirmer,
+    probes: JoinSet<(LivenessProbe, bool)>,
     proposals: JoinSet<()>,
-    /// Nodes that are down and were told to be kept for their services' sake.
+    /// Failed nodes whose withheld verdict has already been logged.
     withheld: BTreeSet<NodeId>,
-    /// The registry is to be looked at, whether or not anything is due.
-    fresh: bool,
-    looked_at: Instant,
+    /// Forces a registry read even if no step is due.
+    needs_refresh: bool,
+    refreshed_at: Instant,
 }
 
 impl FailureDetector {
     pub(crate) fn new(node: Arc<Node>, gossip: Arc<Gossip>, metrics: Metrics) -> Self {
-        Self { node, gossip, rules: Rules::default(), metrics, began: Instant::now() }
+        Self { node, gossip, rules: Rules::default(), metrics, started_at: Instant::now() }
     }
 
-    /// Judges for as long as gossip runs, whenever this node leads.
-    pub(crate) async fn sit(self, mut events: mpsc::Receiver<Event>) {
+    /// Runs until gossip stops. Acts only while this node is the leader.
+    pub(crate) async fn run(self, mut events: mpsc::Receiver<Event>) {
         let mut leadership = self.node.leadership.clone();
         let mut session = None;
         loop {
-            self.take_office(&mut session);
-            self.deliberate(&mut session).await;
+            self.sync_session(&mut session);
+            self.step_if_due(&mut session).await;
             let event = tokio::select! {
                 event = events.recv() => match event {
                     Some(event) => Some(event),
@@ -85,45 +86,46 @@ impl FailureDetector {
                     Ok(()) => None,
                     Err(_stopped) => return,
                 },
-                () = self.turn(&mut session) => None,
+                () = self.wait_for_work(&mut session) => None,
             };
             if let Some((session, event)) = session.as_mut().zip(event) {
-                session.hear(self.now(), event);
+                session.handle_event(self.now(), event);
             }
         }
     }
 
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// A new term of this node begins with what gossip says by now; with another's, everything is dropped.
-    fn take_office(&self, session: &mut Option<Session>) {
-        let term = self.node.leads().then(|| self.node.leadership.borrow().term);
+    /// Starts a session, seeded with gossip's failed members, when this node becomes leader. Drops it when
+    /// leadership is lost.
+    fn sync_session(&self, session: &mut Option<Session>) {
+        let term = self.node.is_leader().then(|| self.node.leadership.borrow().term);
         if session.as_ref().map(|session| session.term) == term {
             return;
         }
         *session = term.map(|term| {
-            let mut judge = FailureConfirmer::new(self.rules.clone());
+            let mut confirmer = FailureConfirmer::new(self.rules.clone());
             let members = self.gossip.members();
             let failed = members.iter().filter(|member| member.status == Status::Failed);
-            failed.for_each(|member| judge.hint(self.now(), member.identity.node));
+            failed.for_each(|member| confirmer.hint(self.now(), member.identity.node));
             Session {
                 term,
-                judge,
-                questions: JoinSet::new(),
+                confirmer,
+                probes: JoinSet::new(),
                 proposals: JoinSet::new(),
                 withheld: BTreeSet::new(),
-                fresh: true,
-                looked_at: Instant::now(),
+                needs_refresh: true,
+                refreshed_at: Instant::now(),
             }
         });
     }
 
-    /// Waits for an answer or for the time to look again.
-    async fn turn(&self, session: &mut Option<Session>) {
+    /// Waits for a probe or proposal to finish, or for the next timer.
+    async fn wait_for_work(&self, session: &mut Option<Session>) {
         let Some(session) = session else { return std::future::pending().await };
-        let wake_at = session.judge.step_at().map(|at| self.began + at);
+        let wake_at = session.confirmer.step_at().map(|at| self.started_at + at);
         let wake = async {
             match wake_at {
                 Some(at) => tokio::time::sleep_until(at).await,
@@ -131,27 +133,28 @@ impl FailureDetector {
             }
         };
         tokio::select! {
-            Some(answer) = session.questions.join_next() => match answer {
-                Ok((question, true)) => session.judge.answered(self.began.elapsed(), question),
-                Ok((question, false)) => session.judge.silent(self.began.elapsed(), question),
+            Some(result) = session.probes.join_next() => match result {
+                Ok((probe, true)) => session.confirmer.answered(self.started_at.elapsed(), probe),
+                Ok((probe, false)) => session.confirmer.silent(self.started_at.elapsed(), probe),
                 Err(error) => tracing::error!(%error, "could not probe a node"),
             },
-            // What was committed is a case from now on, also of a node that is back already and has none.
-            Some(_proposed) = session.proposals.join_next() => session.fresh = true,
-            () = tokio::time::sleep_until(session.looked_at + LOOK_EVERY) => session.fresh = true,
+            // Reread the registry so that a committed verdict is tracked, even if its node has already
+            // recovered.
+            Some(_proposed) = session.proposals.join_next() => session.needs_refresh = true,
+            () = tokio::time::sleep_until(session.refreshed_at + REGISTRY_POLL_INTERVAL) => session.needs_refresh = true,
             () = wake => {}
         }
     }
 
-    /// Does what the judge wants by now.
-    async fn deliberate(&self, session: &mut Option<Session>) {
+    /// Reads the registry and runs the confirmer if a step or refresh is due.
+    async fn step_if_due(&self, session: &mut Option<Session>) {
         let Some(session) = session else { return };
-        let due = session.judge.step_at().is_some_and(|at| at <= self.now());
-        if !due && !session.fresh {
+        let due = session.confirmer.step_at().is_some_and(|at| at <= self.now());
+        if !due && !session.needs_refresh {
             return;
         }
-        match self.read().await {
-            Ok(catalog) => self.carry_out(session, &catalog),
+        match self.read_registry().await {
+            Ok(catalog) => self.execute_steps(session, &catalog),
             Err(error) => {
                 tracing::warn!(error = %chain(&error), "the registry cannot be read; failure detection is paused");
                 tokio::time::sleep(self.rules.spacing).await;
@@ -159,58 +162,64 @@ impl FailureDetector {
         }
     }
 
-    fn carry_out(&self, session: &mut Session, catalog: &Catalog) {
-        (session.fresh, session.looked_at) = (false, Instant::now());
+    fn execute_steps(&self, session: &mut Session, catalog: &Catalog) {
+        session.needs_refresh = false;
+        session.refreshed_at = Instant::now();
         let members = self.gossip.members();
-        let named = members.iter().filter_map(|member| {
+        let gossip_names = members.iter().filter_map(|member| {
             member.metadata.as_ref().map(|metadata| (member.identity.node, metadata.name()))
         });
-        let names = names(catalog, named);
-        let places = members.iter().filter_map(|member| {
-            let place = member.metadata.as_ref().map(Metadata::addresses)?.first()?;
-            Some((member.identity.node, *place))
+        let names = names(catalog, gossip_names);
+        let addresses = members.iter().filter_map(|member| {
+            let address = member.metadata.as_ref().map(Metadata::addresses)?.first()?;
+            Some((member.identity.node, *address))
         });
-        let places: BTreeMap<_, _> = places.collect();
-        for step in session.judge.step(self.now(), &census(catalog), &down(catalog)) {
+        let addresses: BTreeMap<_, _> = addresses.collect();
+        for step in session.confirmer.step(self.now(), &census(catalog), &down(catalog)) {
             match step {
-                Step::Ask(question) => {
-                    // Who never told where it is cannot be asked, and is not condemned on hearsay alone.
-                    if let Some(place) = places.get(&question.node) {
-                        self.ask(session, question, *place);
+                Step::Ask(probe) => {
+                    // A node without an advertised address cannot be probed, and is never marked down on
+                    // gossip alone.
+                    if let Some(address) = addresses.get(&probe.node) {
+                        self.spawn_probe(session, probe, *address);
                     }
                 }
                 Step::Propose(node, verdict) => {
                     session.withheld.remove(&node);
-                    // Who leaves without a verdict leaves nothing behind.
-                    let changes =
+                    // `Alive` and `Left` need a write only if there is a verdict to delete.
+                    let needs_write =
                         |name: &&String| verdict == Verdict::Failed || catalog.verdict(name).is_some();
-                    if let Some(name) = names.get(&node).filter(changes) {
+                    if let Some(name) = names.get(&node).filter(needs_write) {
                         self.propose(session, name, verdict);
                     }
                 }
                 Step::Withheld(node, service) => self.withhold(session, node, &service),
             }
         }
-        let forgotten =
-            records::forgotten(catalog, now_ms().saturating_sub(FORGOTTEN_AFTER_MS), &names_of(&members));
-        forgotten.iter().for_each(|name| self.propose(session, name, Verdict::Left));
+        let orphaned_verdicts = records::orphaned_verdicts(
+            catalog,
+            now_ms().saturating_sub(VERDICT_RETENTION_MS),
+            &member_names(&members),
+        );
+        orphaned_verdicts.iter().for_each(|name| self.propose(session, name, Verdict::Left));
     }
 
-    fn ask(&self, session: &mut Session, question: Question, place: std::net::SocketAddr) {
-        self.metrics.questions.inc();
+    fn spawn_probe(&self, session: &mut Session, probe: LivenessProbe, address: std::net::SocketAddr) {
+        self.metrics.probes.inc();
         let scheme = if self.node.is_secure { "https" } else { "http" };
-        let (timeout, url) = (self.rules.timeout, format!("{scheme}://{place}"));
+        let timeout = self.rules.timeout;
+        let url = format!("{scheme}://{address}");
         let channel = self.node.connector.channel(&url);
-        session.questions.spawn(async move {
-            let asked =
+        session.probes.spawn(async move {
+            let request =
                 async { identify(channel?).await.map_err(Box::<dyn std::error::Error + Send + Sync>::from) };
-            match tokio::time::timeout(timeout, asked).await {
-                Ok(Ok(id)) => (question, id == question.node.0),
+            match tokio::time::timeout(timeout, request).await {
+                Ok(Ok(id)) => (probe, id == probe.node.0),
                 Ok(Err(error)) => {
                     tracing::debug!(url, %error, "a node did not answer");
-                    (question, false)
+                    (probe, false)
                 }
-                Err(_elapsed) => (question, false),
+                Err(_elapsed) => (probe, false),
             }
         });
     }
@@ -239,41 +248,45 @@ impl FailureDetector {
                 Request::DeleteRange(DeleteRangeRequest { key, ..DeleteRangeRequest::default() })
             }
         };
-        let (node, metrics, name) = (Arc::clone(&self.node), self.metrics.clone(), name.to_owned());
+        let node = Arc::clone(&self.node);
+        let metrics = self.metrics.clone();
+        let name = name.to_owned();
         session.proposals.spawn(async move {
             match commit(&node, request).await {
                 Ok(()) => {
                     metrics.verdicts.inc();
                     tracing::warn!(node = name, ?verdict, "a verdict was committed");
                 }
-                // The judge proposes it again for as long as it thinks so.
+                // The confirmer proposes the verdict again while it still applies.
                 Err(error) => tracing::warn!(node = name, ?verdict, %error, "a verdict was not committed"),
             }
         });
     }
 
-    async fn read(&self) -> Result<Catalog, records::ReadError> {
-        // So that nothing that was committed before is missed, and nobody judges who does not lead any more.
+    async fn read_registry(&self) -> Result<Catalog, records::ReadError> {
+        // A read index ensures that no committed change is missed and that a deposed leader makes no
+        // decisions.
         self.node.hosted.group.read_index().await?;
-        let (store, caller) = (self.node.store.clone(), caller(&self.node)?);
-        let read = tokio::task::spawn_blocking(move || records::read(&store, &caller)).await;
-        read.map_err(|_stopped| records::ReadError::Stopped)?
+        let store = self.node.store.clone();
+        let caller = caller(&self.node)?;
+        let result = tokio::task::spawn_blocking(move || records::read(&store, &caller)).await;
+        result.map_err(|_stopped| records::ReadError::Stopped)?
     }
 }
 
 impl Session {
-    fn hear(&mut self, now: Duration, event: Event) {
+    fn handle_event(&mut self, now: Duration, event: Event) {
         let node = event.node();
         match event {
-            Event::FailedHint(_) => self.judge.hint(now, node),
-            Event::Joined(_) | Event::Returned(_) => self.judge.returned(now, node),
-            Event::Left(_) => self.judge.left(now, node),
+            Event::FailedHint(_) => self.confirmer.hint(now, node),
+            Event::Joined(_) | Event::Returned(_) => self.confirmer.returned(now, node),
+            Event::Left(_) => self.confirmer.left(now, node),
             Event::Suspected(_) | Event::Refuted(_) | Event::MetadataChanged(_) => {}
         }
     }
 }
 
-/// Whom ChainFire itself acts as: where users are checked, as the one who may do everything.
+/// The identity for ChainFire's own requests: root if authentication is enabled.
 fn caller(node: &Node) -> Result<Caller, chainfire_store::StoreError> {
     let auth = node.store.auth()?;
     Ok(match auth.enabled() {
@@ -282,21 +295,22 @@ fn caller(node: &Node) -> Result<Caller, chainfire_store::StoreError> {
     })
 }
 
-/// Who answers at the other end.
+/// Returns the gossip ID of the node at the other end.
 async fn identify(channel: Channel) -> Result<u64, tonic::Status> {
     Ok(GossipClient::new(channel).identify(IdentifyRequest {}).await?.into_inner().id)
 }
 
-/// Through this node's own leadership: one that was deposed commits nothing.
+/// Proposes locally, without forwarding, so that a deposed leader commits nothing.
 async fn commit(node: &Node, request: Request) -> Result<(), tonic::Status> {
-    let makes_room = makes_room(&request);
+    let frees_space = frees_space(&request);
     let command = command(caller(node).map_err(status::unreadable)?, request);
-    let (bytes, encode) = (command.encoded_len(), || command.encode_to_vec().into());
-    let outcome = node.hosted.proposals.propose(makes_room, bytes, encode).await;
+    let bytes = command.encoded_len();
+    let encode = || command.encode_to_vec().into();
+    let outcome = node.hosted.proposals.propose(frees_space, bytes, encode).await;
     let outcome = Outcome::decode(outcome.map_err(status::not_proposed)?);
     status::outcome(outcome.map_err(|error| status::storage(&error))?).map(drop)
 }
 
-fn names_of(members: &[chainfire_gossip::Member]) -> BTreeSet<&str> {
+fn member_names(members: &[chainfire_gossip::Member]) -> BTreeSet<&str> {
     members.iter().filter_map(|member| member.metadata.as_ref()).map(Metadata::name).collect()
 }

@@ -1,5 +1,5 @@
-//! This node's part in gossip, as a ChainFire server and as an agent have it: the driver, its keys, and who has been in
-//! which state since when.
+//! Runs gossip for both the server and the agent: the driver, its keys, and the times of member state
+//! changes.
 
 mod config;
 mod keys;
@@ -31,75 +31,68 @@ use self::{
     transitions::Transitions,
 };
 
-/// Largest message that is read: a key is the largest that there is.
+/// Maximum gRPC request size. The largest request holds one key.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 10;
-/// Events that wait for the failure detector.
+/// Capacity of the failure detector's event queue.
 const EVENTS_MAX: usize = 1_024;
 
-/// What the process knows of a node that it runs.
+/// This process's gossip node.
 #[derive(Debug)]
 pub(crate) struct Gossip {
-    /// Its name.
+    /// The node's gossip name.
     pub(crate) name: String,
-    /// What else it says about itself.
     metadata: Metadata,
     handle: Handle,
     keys: Keys,
-    lives: RwLock<Transitions>,
+    transitions: RwLock<Transitions>,
     started_ms: u64,
 }
 
-/// Why a node does not gossip.
+/// An error from starting gossip.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
-    /// The machine has no name that can be used.
+    /// The host name cannot be read.
     #[error("the node's name cannot be read; set gossip.name")]
-    Nameless(#[source] std::io::Error),
-    /// The port cannot be had.
+    Hostname(#[source] std::io::Error),
     #[error("gossip.listen: {address} cannot be bound")]
     Bind {
-        /// Where.
         address: SocketAddr,
-        /// Why.
         #[source]
         source: std::io::Error,
     },
     /// The keys cannot be read.
     #[error("gossip.key_file")]
     Keys(#[from] KeyFileError),
-    /// What it would say about itself fits into no packet.
+    /// The node's metadata is invalid or too large.
     #[error("[gossip]")]
     Metadata(#[from] MetadataError),
-    /// Nobody could send to it.
+    /// The advertised address or the timings are invalid.
     #[error("[gossip]")]
     Timing(#[from] TimingError),
-    /// The system has no random numbers.
     #[error("the system's random number generator failed")]
     Entropy(#[source] std::io::Error),
 }
 
 impl Gossip {
-    /// Binds the port, begins to speak, and goes on until the process ends. Events go to `detector` as well.
-    ///
-    /// # Errors
-    /// [`StartError`], and nothing runs.
+    /// Binds the port and runs gossip until shutdown. Also returns the event receiver for the failure
+    /// detector. On error, no task has been started.
     pub(crate) async fn start(
         config: &GossipConfig,
         listen: SocketAddr,
         service: &str,
         context: &Context,
     ) -> Result<(Arc<Self>, mpsc::Receiver<Event>), StartError> {
-        let failed = |source| StartError::Bind { address: listen, source };
-        let sockets = Sockets::bind(listen).await.map_err(failed)?;
-        let bound = sockets.addr().map_err(failed)?;
-        let address = config.advertised(bound);
+        let bind_error = |source| StartError::Bind { address: listen, source };
+        let sockets = Sockets::bind(listen).await.map_err(bind_error)?;
+        let local_addr = sockets.addr().map_err(bind_error)?;
+        let address = config.advertised(local_addr);
         let name = config.name()?;
         let metadata = config.metadata(&name, service, address, context.grpc)?;
         let file = KeyFile::load(&config.key_file)?;
         let started_ms = now_ms();
         let start = Start {
             config: Config::default(),
-            identity: Identity::new(id_of(&name), address, started_ms),
+            identity: Identity::new(node_id_for_name(&name), address, started_ms),
             metadata: metadata.clone(),
             seeds: config.join.clone(),
             keyring: file.keyring(),
@@ -109,36 +102,37 @@ impl Gossip {
         let (node, handle, events) = Node::new(sockets, start, metrics.clone())?;
         context.metrics.register(|registry| metrics.register(registry));
         context.tasks.spawn_critical("gossip", node.run(context.tasks.shutdown()));
-        tracing::info!(name, %address, id = %id_of(&name), "gossip is spoken here");
+        tracing::info!(name, %address, id = %node_id_for_name(&name), "gossip is spoken here");
         let keys = Keys::new(file, handle.clone());
-        let gossip = Arc::new(Self { name, metadata, handle, keys, lives: RwLock::default(), started_ms });
-        let (tell, detector) = mpsc::channel(EVENTS_MAX);
+        let gossip =
+            Arc::new(Self { name, metadata, handle, keys, transitions: RwLock::default(), started_ms });
+        let (event_tx, event_rx) = mpsc::channel(EVENTS_MAX);
         let condition = context.health.condition("gossip");
         condition.ok_with("it knows no other node yet");
-        context.tasks.spawn("gossip events", Arc::clone(&gossip).follow(events, tell, condition));
-        Ok((gossip, detector))
+        context.tasks.spawn("gossip events", Arc::clone(&gossip).forward_events(events, event_tx, condition));
+        Ok((gossip, event_rx))
     }
 
-    /// The members now, and whenever they change.
+    /// A snapshot of the current members.
     pub(crate) fn members(&self) -> chainfire_gossip::Members {
         Arc::clone(&self.handle.members().borrow())
     }
 
-    /// Tells what changes: the log, the health, and who listens to `tell`.
-    async fn follow(
+    /// Logs each event, updates the health condition and forwards the event to `event_tx`.
+    async fn forward_events(
         self: Arc<Self>,
         mut events: mpsc::Receiver<Event>,
-        tell: mpsc::Sender<Event>,
+        event_tx: mpsc::Sender<Event>,
         condition: Condition,
     ) {
         while let Some(event) = events.recv().await {
             let members = self.members();
-            self.lives.write().unwrap_or_else(PoisonError::into_inner).observe(&members, now_ms());
-            let there = members.iter().filter(|member| member.is_active()).count();
-            condition.ok_with(format!("{there} of {} other nodes are alive", members.len()));
+            self.transitions.write().unwrap_or_else(PoisonError::into_inner).observe(&members, now_ms());
+            let alive = members.iter().filter(|member| member.is_active()).count();
+            condition.ok_with(format!("{alive} of {} other nodes are alive", members.len()));
             self.log(event);
-            // Where there is no failure detector, nobody listens.
-            let _nobody = tell.send(event).await;
+            // The receiver is closed if there is no failure detector.
+            let _closed = event_tx.send(event).await;
         }
     }
 
@@ -158,25 +152,25 @@ impl Gossip {
         }
     }
 
-    fn lives(&self) -> RwLockReadGuard<'_, Transitions> {
-        self.lives.read().unwrap_or_else(PoisonError::into_inner)
+    fn transitions(&self) -> RwLockReadGuard<'_, Transitions> {
+        self.transitions.read().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A node's number in gossip: a node is who its name says it is, on whichever machine.
-pub(crate) fn id_of(name: &str) -> NodeId {
+/// Derives a node's gossip ID from its name, so that the ID does not depend on the host or address.
+pub(crate) fn node_id_for_name(name: &str) -> NodeId {
     let hash = Sha256::new().chain_update(b"chainfire gossip node ").chain_update(name).finalize();
     NodeId(hash.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)))
 }
 
-/// Milliseconds since 1970.
+/// Unix time in milliseconds.
 pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whether the address can be had and the keys are there, if it is to gossip.
-pub(crate) fn examine(config: &GossipConfig) -> Result<(), photon_runtime::StartError> {
+/// If gossip is enabled, checks that its address can be bound and its key file can be read.
+pub(crate) fn preflight(config: &GossipConfig) -> Result<(), photon_runtime::StartError> {
     if let Some(listen) = config.listen {
         check_address("gossip.listen", listen)?;
         KeyFile::load(&config.key_file).map_err(StartError::from)?;
@@ -184,7 +178,7 @@ pub(crate) fn examine(config: &GossipConfig) -> Result<(), photon_runtime::Start
     Ok(())
 }
 
-/// What the configuration lacks, if it is to gossip.
+/// Validates the gossip settings.
 pub(crate) fn check(config: &GossipConfig) -> Result<(), ConfigError> {
     match config.key_file == PathBuf::new() && config.listen.is_some() {
         true => Err(ConfigError::invalid(

@@ -1,4 +1,5 @@
-//! HTTP on the client port: the JSON gateway, health probes, metrics and version. Paths, parameters, fields and codes are etcd's.
+//! HTTP on the client port: the JSON gateway, health probes, metrics and version. Paths, parameters, fields
+//! and codes are etcd's.
 
 mod gateway;
 mod health;
@@ -16,28 +17,28 @@ use axum::{
 use photon_runtime::{Context, GrpcServer, Metrics};
 
 use crate::{
-    api::{Api, From},
+    api::{Api, Origin},
     node::Node,
     service::maintenance::API_VERSION,
 };
 
-/// What tells whether the node works must do so when it is busy as well.
-const VITAL: &[&str] = &["/health", "/livez", "/readyz", "/version", "/metrics"];
-/// The version of the cluster as a whole: etcd's tools want its first two numbers.
+/// Paths that must keep responding when the node is overloaded.
+const MONITORING_PATHS: &[&str] = &["/health", "/livez", "/readyz", "/version", "/metrics"];
+/// The reported cluster version. etcd's tools use its major and minor numbers.
 const CLUSTER_VERSION: &str = "3.5.0";
 
-/// What the paths are answered from.
+/// State shared by the HTTP handlers.
 #[derive(Clone, Debug)]
-struct Source {
+struct HttpState {
     api: Api,
     metrics: Metrics,
 }
 
-/// Adds everything to what etcd's clients find.
+/// Adds the HTTP routes to the client port.
 pub(crate) fn serve(server: GrpcServer, node: &Arc<Node>, context: &Context) -> GrpcServer {
     metrics::register(node, context);
-    let api = Api { node: Arc::clone(node), from: From::Clients };
-    let source = Source { api, metrics: context.metrics.clone() };
+    let api = Api { node: Arc::clone(node), origin: Origin::Clients };
+    let state = HttpState { api, metrics: context.metrics.clone() };
     let routes = Router::new()
         .route("/health", get(health::health))
         .route("/livez", get(health::livez))
@@ -47,8 +48,10 @@ pub(crate) fn serve(server: GrpcServer, node: &Arc<Node>, context: &Context) -> 
         .route("/version", get(version))
         .route("/metrics", get(exposition))
         .fallback(|| async { (StatusCode::NOT_FOUND, "404 page not found\n") })
-        .with_state(source);
-    gateway::serve(server, node.requests.message_bytes_max()).http(routes, VITAL).metrics_as_in_go()
+        .with_state(state);
+    gateway::serve(server, node.requests.message_bytes_max())
+        .http(routes, MONITORING_PATHS)
+        .metrics_as_in_go()
 }
 
 async fn version() -> Response {
@@ -56,8 +59,8 @@ async fn version() -> Response {
     ([(CONTENT_TYPE, "application/json")], text).into_response()
 }
 
-async fn exposition(State(source): State<Source>) -> Response {
-    match source.metrics.encode() {
+async fn exposition(State(state): State<HttpState>) -> Response {
+    match state.metrics.encode() {
         Ok(text) => ([(CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text)
             .into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),

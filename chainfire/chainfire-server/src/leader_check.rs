@@ -1,8 +1,8 @@
 //! Checks whether this node can reach a leader.
 //!
-//! A node that is cut off knows who led last for as long as it is: it asks for no other term before somebody would let it
-//! lead, and a leader goes on to take itself for one. So what counts is when a leader was heard from last, and at a leader,
-//! when a quorum answered it last.
+//! Raft state alone does not show this. With pre-vote, a partitioned follower keeps its last known leader,
+//! and a partitioned leader still considers itself the leader. The check therefore uses the time since the
+//! last contact with the leader or, on the leader, with a quorum.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,29 +10,31 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use crate::node::Node;
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// Longer than an election takes on a machine that is well, so that nobody is turned away because of one.
-const SILENCE_MIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Longer than a normal election, so that an election causes no rejected requests.
+const CONTACT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
-/// Keeps [`Node::is_led`] true to what is known, for as long as it is polled. Where heartbeats are rare, as between distant
-/// places, silence has to be longer: an election begins after `election_max`, and is over after as long again.
-pub(crate) async fn follow(node: Arc<Node>, election_max: Duration) {
-    let silence_max = SILENCE_MIN.max(2 * election_max);
-    let mut ticks = interval(LOOK_EVERY);
+/// Keeps [`Node::has_leader`] up to date. The timeout grows with slower Raft timing, as on a WAN: an election
+/// starts within `election_max` and may take as long again.
+pub(crate) async fn monitor(node: Arc<Node>, election_max: Duration) {
+    let contact_timeout = CONTACT_TIMEOUT_MIN.max(2 * election_max);
+    let mut ticks = interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let known = node.hosted.group.status();
-        let others = known.members.iter().filter(|member| member.voter && member.id != known.node_id);
-        let silence = Duration::from_millis(known.leader_contact_ms);
-        let is_led = is_led(others.count(), silence, silence_max);
-        node.is_led.send_if_modified(|known| std::mem::replace(known, is_led) != is_led);
+        let raft_status = node.hosted.group.status();
+        let other_voters =
+            raft_status.members.iter().filter(|member| member.voter && member.id != raft_status.node_id);
+        let since_contact = Duration::from_millis(raft_status.leader_contact_ms);
+        let leader_reachable = has_leader(other_voters.count(), since_contact, contact_timeout);
+        node.has_leader
+            .send_if_modified(|current| std::mem::replace(current, leader_reachable) != leader_reachable);
     }
 }
 
-/// Whoever votes alone needs to hear from nobody.
-fn is_led(other_voters: usize, silence: Duration, silence_max: Duration) -> bool {
-    other_voters == 0 || silence <= silence_max
+/// A sole voter needs no contact with other nodes.
+fn has_leader(other_voters: usize, since_contact: Duration, contact_timeout: Duration) -> bool {
+    other_voters == 0 || since_contact <= contact_timeout
 }
 
 #[cfg(test)]
@@ -40,9 +42,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leader_counts_only_while_it_is_heard_of() {
-        assert!(is_led(2, SILENCE_MIN, SILENCE_MIN));
-        assert!(!is_led(2, SILENCE_MIN + LOOK_EVERY, SILENCE_MIN));
-        assert!(is_led(0, Duration::MAX, SILENCE_MIN));
+    fn leader_is_lost_after_contact_timeout() {
+        assert!(has_leader(2, CONTACT_TIMEOUT_MIN, CONTACT_TIMEOUT_MIN));
+        assert!(!has_leader(2, CONTACT_TIMEOUT_MIN + POLL_INTERVAL, CONTACT_TIMEOUT_MIN));
+        assert!(has_leader(0, Duration::MAX, CONTACT_TIMEOUT_MIN));
     }
 }

@@ -1,9 +1,9 @@
 //! Lease renewal and expiry, on the leader.
 //!
-//! A new leader first says so in the log, so that nothing an earlier leader decides counts any more, and gives every
-//! lease its whole time, or what the log says is left of it. It answers a keep-alive only after a quorum has confirmed
-//! that it still leads. A node that was stopped for a while does not know who wanted to be kept alive meanwhile; before it
-//! ends any, it gives all leases the same as a new leader would.
+//! A new leader first commits `BeginTerm`, which fences off earlier leaders' decisions. It then gives each
+//! lease its full TTL or its checkpointed remaining time. A keep-alive is acknowledged only after a quorum
+//! has confirmed leadership. A leader that was paused may have missed keep-alives, so it extends all leases
+//! as a new leader would before expiring any.
 
 use std::{
     sync::{
@@ -29,46 +29,45 @@ use tonic::Status;
 
 use crate::{
     api::Api,
-    deadlines::{Deadlines, Left, Renewal},
+    deadlines::{Deadlines, Renewal, TimeToLive},
     status,
 };
 
-/// How often it is looked which leases are new, and which are over.
-const BEAT: Duration = Duration::from_millis(100);
-/// Whoever misses beats for so long was stopped.
-const STALL: Duration = Duration::from_secs(1);
-/// How long a keep-alive waits for a leader that begins, or for an end that is under way.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// Leases that one command ends or tells of, and that are read at once.
+/// Interval between checks for new and expired leases.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// A longer gap between ticks means that the process was paused.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+/// How long a keep-alive waits for a new leader to initialize or for an in-flight expiry.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of leases per expiry command, checkpoint or scan.
 const LEASES_MAX: usize = 1_000;
 
-/// The deadlines of the term in which this node leads.
+/// Lease deadlines for the term in which this node is the leader.
 #[derive(Debug)]
 pub(crate) struct LeaseExpiry {
-    /// `None`: it does not lead, or has not begun to.
-    leading: Mutex<Option<Leading>>,
-    /// Changes when it begins to lead, and when what was proposed of leases is known.
-    news: watch::Sender<()>,
-    /// A keep-alive waits for what the log is to say.
-    asked: Notify,
+    /// `None` unless this node is the leader and has committed `BeginTerm`.
+    leader_state: Mutex<Option<LeaderState>>,
+    /// Signalled when a term begins or ends, and when a lease proposal completes.
+    updates: watch::Sender<()>,
+    /// Wakes the expiry task when a keep-alive is waiting for a commit.
+    renewal_waiting: Notify,
     /// The last checkpoint's number.
     checkpoint: AtomicU64,
     start: Instant,
 }
 
 #[derive(Debug)]
-struct Leading {
+struct LeaderState {
     term: u64,
     deadlines: Deadlines,
 }
 
 impl LeaseExpiry {
-    /// Of a node that does not lead yet.
     pub(crate) fn new() -> Self {
         Self {
-            leading: Mutex::new(None),
-            news: watch::Sender::new(()),
-            asked: Notify::new(),
+            leader_state: Mutex::new(None),
+            updates: watch::Sender::new(()),
+            renewal_waiting: Notify::new(),
             checkpoint: AtomicU64::new(0),
             start: Instant::now(),
         }
@@ -78,135 +77,132 @@ impl LeaseExpiry {
         self.start.elapsed()
     }
 
-    fn leading(&self) -> MutexGuard<'_, Option<Leading>> {
-        self.leading.lock().unwrap_or_else(PoisonError::into_inner)
+    fn leader_state(&self) -> MutexGuard<'_, Option<LeaderState>> {
+        self.leader_state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Gives a lease its whole time again, at the node that leads; returns that time, or 0 if there is no such lease.
-    ///
-    /// # Errors
-    /// When this node does not lead or does not know whether it does, or the store cannot be read.
+    /// Renews a lease and returns its TTL, or 0 if it does not exist. Fails unless this node is confirmed as
+    /// the leader.
     pub(crate) async fn keep_alive(&self, api: &Api, id: i64) -> Result<i64, Status> {
-        let kept = timeout(TIMEOUT, self.try_keep_alive(api, id)).await;
-        kept.unwrap_or_else(|_late| Err(status::refused(refusal::TIMEOUT)))
+        let result = timeout(KEEP_ALIVE_TIMEOUT, self.try_keep_alive(api, id)).await;
+        result.unwrap_or_else(|_elapsed| Err(status::refused(refusal::TIMEOUT)))
     }
 
     async fn try_keep_alive(&self, api: &Api, id: i64) -> Result<i64, Status> {
-        let mut news = self.news.subscribe();
+        let mut updates = self.updates.subscribe();
         loop {
-            news.mark_unchanged();
+            updates.mark_unchanged();
             api.read_index().await?;
-            if !api.leads() {
+            if !api.is_leader() {
                 return Err(status::refused(refusal::NO_LEADER));
             }
             match self.renew(api, id).map_err(status::unreadable)? {
                 Some(Renewal::Renewed { ttl_s }) => return Ok(ttl_s),
                 Some(Renewal::Unknown) => return Ok(0),
-                Some(Renewal::Undecided) => self.asked.notify_one(),
+                Some(Renewal::Pending) => self.renewal_waiting.notify_one(),
                 None => {}
             }
-            // What is awaited lives as long as `self`.
-            drop(news.changed().await);
+            // The sender lives as long as `self`, so this cannot fail.
+            drop(updates.changed().await);
         }
     }
 
-    /// `None`: this node does not lead, or has not begun to.
+    /// Returns `None` if this node is not an initialized leader.
     fn renew(&self, api: &Api, id: i64) -> Result<Option<Renewal>, StoreError> {
-        self.of_lease(api, id, |deadlines, now| deadlines.renew(id, now))
+        self.with_lease(api, id, |deadlines, now| deadlines.renew(id, now))
     }
 
-    /// What is left of a lease, if there is such a one; `None`: this node does not lead, or has not begun to.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub(crate) fn left(&self, api: &Api, id: i64) -> Result<Option<Option<Left>>, StoreError> {
-        self.of_lease(api, id, |deadlines, now| deadlines.left(id, now))
+    /// Returns `None` if this node is not an initialized leader, and `Some(None)` if the lease does not
+    /// exist.
+    pub(crate) fn time_to_live(&self, api: &Api, id: i64) -> Result<Option<Option<TimeToLive>>, StoreError> {
+        self.with_lease(api, id, |deadlines, now| deadlines.time_to_live(id, now))
     }
 
-    /// Does something with a lease as the store has it. That is read while nobody else has the deadlines: what was ended
-    /// since would come back to life, and what was granted since would be forgotten.
-    fn of_lease<T>(
+    /// Syncs one lease from the store, then runs `work`. The store is read under the deadlines lock;
+    /// otherwise a stale read could revive an expired lease or drop a newly granted one.
+    fn with_lease<T>(
         &self,
         api: &Api,
         id: i64,
         work: impl FnOnce(&mut Deadlines, Duration) -> T,
     ) -> Result<Option<T>, StoreError> {
-        let done = self.in_term(api.leadership.borrow().term, |deadlines, now| {
+        let result = self.in_term(api.leadership.borrow().term, |deadlines, now| {
             match api.store.lease(id)? {
-                Some(lease) => deadlines.learn(&lease, now),
+                Some(lease) => deadlines.track(&lease, now),
                 None => deadlines.forget(id),
             }
             Ok(work(deadlines, now))
         });
-        done.transpose()
+        result.transpose()
     }
 
-    /// Does something with the deadlines of a term.
+    /// Runs `work` on the deadlines if they belong to `term`.
     fn in_term<T>(&self, term: u64, work: impl FnOnce(&mut Deadlines, Duration) -> T) -> Option<T> {
-        let (mut leading, now) = (self.leading(), self.now());
-        let leading = leading.as_mut().filter(|leading| leading.term == term);
-        leading.map(|leading| work(&mut leading.deadlines, now))
+        let mut state = self.leader_state();
+        let now = self.now();
+        let state = state.as_mut().filter(|state| state.term == term);
+        state.map(|state| work(&mut state.deadlines, now))
     }
 
-    /// Takes in the leases that were granted since it looked last.
-    fn learn(&self, store: &Store, term: u64) -> Result<(), StoreError> {
+    /// Starts tracking the leases granted since the last scan.
+    fn scan_grants(&self, store: &Store, term: u64) -> Result<(), StoreError> {
         loop {
-            let after = self.in_term(term, |deadlines, _| deadlines.looked_at());
+            let cursor = self.in_term(term, |deadlines, _| deadlines.scan_cursor());
             let applied = store.region().applied().index;
-            let granted = store.granted(after.unwrap_or_default(), LEASES_MAX)?;
-            let goes_on = self.in_term(term, |deadlines, now| deadlines.look_at(&granted, applied, now));
-            if goes_on != Some(true) {
+            let granted = store.granted(cursor.unwrap_or_default(), LEASES_MAX)?;
+            let advanced = self.in_term(term, |deadlines, now| deadlines.record_scan(&granted, applied, now));
+            if advanced != Some(true) {
                 return Ok(());
             }
         }
     }
 
     fn begin(&self, term: u64) {
-        *self.leading() = Some(Leading { term, deadlines: Deadlines::default() });
-        self.news.send_replace(());
+        *self.leader_state() = Some(LeaderState { term, deadlines: Deadlines::default() });
+        self.updates.send_replace(());
     }
 
     fn end(&self) {
-        *self.leading() = None;
-        self.news.send_replace(());
+        *self.leader_state() = None;
+        self.updates.send_replace(());
     }
 
-    /// Takes in what came of the ends that were proposed.
-    fn settle(&self, leader: &impl Leader, term: u64, asked: &[LeaseEpoch]) {
-        for lease in asked.iter().filter(|lease| self.is_there(leader, term, lease)) {
-            self.in_term(term, |deadlines, _| deadlines.still_there(lease));
+    /// Updates the deadlines after an expiry proposal. Leases that still exist are requeued.
+    fn finish_expiry(&self, leader: &impl Leader, term: u64, leases: &[LeaseEpoch]) {
+        for lease in leases.iter().filter(|lease| self.check_exists(leader, term, lease)) {
+            self.in_term(term, |deadlines, _| deadlines.expiry_failed(lease));
         }
-        self.news.send_replace(());
+        self.updates.send_replace(());
     }
 
-    /// Whether a lease is still in the store; its deadline is forgotten if not. What cannot be read is taken to be there,
-    /// so that it is looked at again.
-    fn is_there(&self, leader: &impl Leader, term: u64, lease: &LeaseEpoch) -> bool {
-        let is_there = match leader.has_lease(lease) {
+    /// Returns whether a lease is still in the store, and stops tracking it if not. A read error counts as
+    /// existing, so that the lease is checked again.
+    fn check_exists(&self, leader: &impl Leader, term: u64, lease: &LeaseEpoch) -> bool {
+        let exists = match leader.has_lease(lease) {
             Ok(found) => found,
             Err(error) => {
                 tracing::warn!(%error, id = lease.id, "a lease cannot be read");
                 true
             }
         };
-        if !is_there {
-            self.in_term(term, |deadlines, _| deadlines.ended(lease));
-            // Who waits to keep it alive waits in vain.
-            self.news.send_replace(());
+        if !exists {
+            self.in_term(term, |deadlines, _| deadlines.expiry_committed(lease));
+            // Wake any keep-alive that is waiting on this lease.
+            self.updates.send_replace(());
         }
-        is_there
+        exists
     }
 }
 
-/// Does what a leader does about leases, whenever this node leads, for as long as it is polled.
-pub(crate) async fn keep(api: Api) {
+/// Runs lease expiry whenever this node is the leader.
+pub(crate) async fn run(api: Api) {
     let mut leadership = api.leadership.clone();
     loop {
-        if api.leads() {
+        if api.is_leader() {
             let term = leadership.borrow_and_update().term;
-            let mut pulse = Pulse::new();
-            if begin(&api, term, &mut pulse).await {
-                lead(&api, term, &mut pulse).await;
+            let mut stall_detector = StallDetector::new();
+            if begin_term(&api, term, &mut stall_detector).await {
+                lead(&api, term, &mut stall_detector).await;
             }
             api.lease_expiry.end();
         } else if leadership.changed().await.is_err() {
@@ -215,7 +211,7 @@ pub(crate) async fn keep(api: Api) {
     }
 }
 
-/// What lease expiry needs of its node. Tests supply one that runs on a paused clock.
+/// The node operations that lease expiry needs. Tests supply an implementation on a paused clock.
 trait Leader {
     fn lease_expiry(&self) -> &LeaseExpiry;
     fn leads_in(&self, term: u64) -> bool;
@@ -229,7 +225,7 @@ impl Leader for Api {
     }
 
     fn leads_in(&self, term: u64) -> bool {
-        self.leads() && self.leadership.borrow().term == term
+        self.is_leader() && self.leadership.borrow().term == term
     }
 
     fn has_lease(&self, lease: &LeaseEpoch) -> Result<bool, StoreError> {
@@ -241,8 +237,8 @@ impl Leader for Api {
     }
 }
 
-/// Says in the log that a term has begun; whether this node still leads in it.
-async fn begin(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
+/// Commits `BeginTerm`, retrying on failure. Returns false if leadership is lost first.
+async fn begin_term(api: &Api, term: u64, stall_detector: &mut StallDetector) -> bool {
     while api.leads_in(term) {
         match api.propose(Caller::default(), Request::BeginTerm(BeginTerm { term })).await {
             Ok(_) => {
@@ -251,66 +247,73 @@ async fn begin(api: &Api, term: u64, pulse: &mut Pulse) -> bool {
             }
             Err(status) => tracing::debug!(%status, term, "the term has not begun; it is tried again"),
         }
-        pulse.beat().await;
+        stall_detector.tick().await;
     }
     false
 }
 
-async fn lead(api: &Api, term: u64, pulse: &mut Pulse) {
+async fn lead(api: &Api, term: u64, stall_detector: &mut StallDetector) {
     tokio::select! {
         biased;
-        () = learn_of_grants(api, term) => {}
-        () = look_after_leases(api, term, pulse) => {}
+        () = run_grant_scanner(api, term) => {}
+        () = run_expiry_loop(api, term, stall_detector) => {}
     }
 }
 
-/// A lease's time runs from when it is learned of, so this waits for no commit.
-async fn learn_of_grants(api: &Api, term: u64) {
+/// Runs separately from the expiry loop: a lease's TTL starts when it is discovered, so scans must not wait
+/// for commits.
+async fn run_grant_scanner(api: &Api, term: u64) {
     loop {
-        if let Err(error) = api.lease_expiry.learn(&api.store, term) {
+        if let Err(error) = api.lease_expiry.scan_grants(&api.store, term) {
             tracing::warn!(%error, "new leases cannot be read; retrying");
         }
-        sleep(BEAT).await;
+        sleep(TICK_INTERVAL).await;
     }
 }
 
-/// Each round ends leases and says what is left of others, side by side and by one command each. Among many leases, more
-/// fall due during every commit, so to go on with one of the two until nothing is due would starve the other.
-async fn look_after_leases(leader: &impl Leader, term: u64, pulse: &mut Pulse) {
+/// Each round commits one expiry command and one checkpoint concurrently. With many leases, more fall due
+/// during every commit, so draining either kind first would starve the other.
+async fn run_expiry_loop(leader: &impl Leader, term: u64, stall_detector: &mut StallDetector) {
     let mut more_is_due = false;
     while leader.leads_in(term) {
         tokio::select! {
             biased;
             () = std::future::ready(()), if more_is_due => {}
-            () = pulse.beat() => {}
-            () = leader.lease_expiry().asked.notified() => {}
+            () = stall_detector.tick() => {}
+            () = leader.lease_expiry().renewal_waiting.notified() => {}
         }
-        let seen = forgive(leader.lease_expiry(), term, pulse);
-        let round = join(end_those_that_are_over(leader, term, seen), say_what_is_left(leader, term, seen));
-        let (more_are_over, more_to_say) = pulse.during(round).await;
-        more_is_due = more_are_over || more_to_say;
+        let cutoff = extend_leases_if_stalled(leader.lease_expiry(), term, stall_detector);
+        let round = join(expire_leases(leader, term, cutoff), checkpoint_leases(leader, term, cutoff));
+        let (more_to_expire, more_to_checkpoint) = stall_detector.tick_during(round).await;
+        more_is_due = more_to_expire || more_to_checkpoint;
     }
 }
 
-/// What a node that was stopped did not hear of ends no lease. Returns until when nothing was missed: what is over by then
-/// is over, however long the process is stopped behind this look.
-fn forgive(lease_expiry: &LeaseExpiry, term: u64, pulse: &mut Pulse) -> Duration {
-    let (seen, stalled) = pulse.look();
+/// Extends all leases if the process was paused. Returns the time up to which no keep-alive was missed.
+/// Leases that were due by then can be expired even if the process pauses after this check.
+fn extend_leases_if_stalled(
+    lease_expiry: &LeaseExpiry,
+    term: u64,
+    stall_detector: &mut StallDetector,
+) -> Duration {
+    let (cutoff, stalled) = stall_detector.check();
     if stalled {
         tracing::warn!("this node was stopped for a while; leases are extended as after an election");
         lease_expiry.in_term(term, |deadlines, now| deadlines.renew_all(now));
     }
-    seen.saturating_duration_since(lease_expiry.start)
+    cutoff.saturating_duration_since(lease_expiry.start)
 }
 
-/// Says in the log what the next leader must know. Returns whether there may be more than one command can say.
-async fn say_what_is_left(leader: &impl Leader, term: u64, seen: Duration) -> bool {
+/// Commits the due checkpoints. Returns whether more may be due.
+async fn checkpoint_leases(leader: &impl Leader, term: u64, cutoff: Duration) -> bool {
     let lease_expiry = leader.lease_expiry();
-    let unsaid = lease_expiry.in_term(term, |deadlines, _| deadlines.unsaid(seen, LEASES_MAX));
-    let mut leases = unsaid.unwrap_or_default();
+    let due = lease_expiry.in_term(term, |deadlines, _| deadlines.due_checkpoints(cutoff, LEASES_MAX));
+    let mut leases = due.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
-    // Of those that their holders have ended, nobody has to know.
-    leases.retain(|said| said.lease.as_ref().is_some_and(|lease| lease_expiry.is_there(leader, term, lease)));
+    // Revoked leases need no checkpoint.
+    leases.retain(|checkpoint| {
+        checkpoint.lease.as_ref().is_some_and(|lease| lease_expiry.check_exists(leader, term, lease))
+    });
     if leases.is_empty() {
         return may_be_more;
     }
@@ -320,23 +323,23 @@ async fn say_what_is_left(leader: &impl Leader, term: u64, seen: Duration) -> bo
         tracing::debug!(%status, "what is left of leases was not said; it is tried again");
         return false;
     }
-    lease_expiry.in_term(term, |deadlines, now| deadlines.said(&leases, now));
-    lease_expiry.news.send_replace(());
+    lease_expiry.in_term(term, |deadlines, now| deadlines.checkpoints_committed(&leases, now));
+    lease_expiry.updates.send_replace(());
     may_be_more
 }
 
-/// Whether some have ended, and more may be over than can end at once.
-async fn end_those_that_are_over(leader: &impl Leader, term: u64, seen: Duration) -> bool {
+/// Expires one batch of leases. Returns true if some expired and more may be due.
+async fn expire_leases(leader: &impl Leader, term: u64, cutoff: Duration) -> bool {
     let lease_expiry = leader.lease_expiry();
-    let due = lease_expiry.in_term(term, |deadlines, _| deadlines.due(seen, LEASES_MAX));
+    let due = lease_expiry.in_term(term, |deadlines, _| deadlines.take_expired(cutoff, LEASES_MAX));
     let mut leases = due.unwrap_or_default();
     let may_be_more = leases.len() == LEASES_MAX;
-    leases.retain(|lease| lease_expiry.is_there(leader, term, lease));
+    leases.retain(|lease| lease_expiry.check_exists(leader, term, lease));
     if leases.is_empty() {
         return may_be_more;
     }
     let expire = Request::LeaseExpire(LeaseExpire { term, leases: leases.clone() });
-    let ended = match leader.commit(expire).await {
+    let expired_ids = match leader.commit(expire).await {
         Ok(Outcome::Expired(expired)) => {
             tracing::debug!(ids = ?expired.ids, "leases have ended");
             expired.ids
@@ -350,45 +353,45 @@ async fn end_those_that_are_over(leader: &impl Leader, term: u64, seen: Duration
             Vec::new()
         }
     };
-    lease_expiry.settle(leader, term, &leases);
-    may_be_more && !ended.is_empty()
+    lease_expiry.finish_expiry(leader, term, &leases);
+    may_be_more && !expired_ids.is_empty()
 }
 
-/// Notices that the process was stopped: its beats were further apart than beats are.
-struct Pulse {
-    beats: Interval,
+/// A ticker that detects process pauses from gaps between ticks.
+struct StallDetector {
+    ticks: Interval,
     last: Instant,
     stalled: bool,
 }
 
-impl Pulse {
+impl StallDetector {
     fn new() -> Self {
-        let mut beats = interval(BEAT);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { beats, last: Instant::now(), stalled: false }
+        let mut ticks = interval(TICK_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { ticks, last: Instant::now(), stalled: false }
     }
 
-    async fn beat(&mut self) {
-        self.beats.tick().await;
-        self.stalled |= self.last.elapsed() > STALL;
+    async fn tick(&mut self) {
+        self.ticks.tick().await;
+        self.stalled |= self.last.elapsed() > STALL_THRESHOLD;
         self.last = Instant::now();
     }
 
-    /// Waits for something, and beats on.
-    async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+    /// Awaits `work` while continuing to tick.
+    async fn tick_during<T>(&mut self, work: impl Future<Output = T>) -> T {
         let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
-                done = &mut work => return done,
-                () = self.beat() => {}
+                result = &mut work => return result,
+                () = self.tick() => {}
             }
         }
     }
 
-    /// Looks at the clock, and whether the process was stopped between the last look and this one.
-    fn look(&mut self) -> (Instant, bool) {
+    /// Returns the current time and whether the process was paused since the last check.
+    fn check(&mut self) -> (Instant, bool) {
         let now = Instant::now();
-        let stalled = std::mem::take(&mut self.stalled) || now - self.last > STALL;
+        let stalled = std::mem::take(&mut self.stalled) || now - self.last > STALL_THRESHOLD;
         self.last = now;
         (now, stalled)
     }

@@ -1,22 +1,22 @@
-//! ChainFire's server: etcd's v3 API over a replicated store, as one process for each node.
+//! The ChainFire server: the etcd v3 API over a replicated store, with one process per node.
 //!
-//! What is joined here comes from elsewhere: the state machine from chainfire-store, consensus from flaredb-raft, what a
-//! node needs beside them from flaredb-node, who is there from chainfire-gossip, the process from photon-runtime. This
-//! crate's own part is what etcd's clients see (which node may answer, on whose behalf, and in whose words), and what is
-//! made of gossip's hearsay.
+//! It combines the state machine (chainfire-store), consensus (flaredb-raft), node infrastructure
+//! (flaredb-node), membership (chainfire-gossip) and the process runtime (photon-runtime). This crate adds
+//! request routing, authentication, etcd-compatible errors, and the confirmation of failures that gossip
+//! reports.
 //!
 //! # Invariants
-//! - Any node takes any request: a write goes to the leader by itself, a linearizable read is answered after a read
-//!   index, at whichever node.
-//! - A write is answered as failed only if it did not happen. Where that is not known, it is `request timed out`, which
-//!   etcd's clients do not repeat by themselves.
-//! - A watcher gets every revision whole, once and in order, or is told why not; never a gap.
-//! - Verdicts on machines are committed by the node that leads and nobody else, after it has asked over a second way.
-//! - Everything that waits is bounded: writes under way, watches, events of one message.
+//! - Any node accepts any request. Writes are forwarded to the leader, and linearizable reads are served
+//!   locally after a read index.
+//! - A write is reported as failed only if it was not committed. An unknown outcome is reported as
+//!   `request timed out`, which etcd clients do not retry automatically.
+//! - A watcher receives every revision whole, once and in order, or gets an error. There are no silent gaps.
+//! - Only the leader marks a node down, after probing it over a second path.
+//! - In-flight writes, watches and events per message are all bounded.
 //!
-//! # What it refuses to do
-//! It does not authenticate on etcd's port by anything but etcd's own rules, does not open a data folder of another node
-//! or cluster, and does not make a node a voter that has not caught up.
+//! # Restrictions
+//! The client port authenticates only by etcd's rules. The server refuses to open a data directory of another
+//! node or cluster, and to promote a learner that has not caught up.
 
 pub mod agent;
 mod api;

@@ -1,8 +1,8 @@
 //! Wait queues for locks and elections (etcd's concurrency recipes).
 //!
-//! Each waiter has a key under the name, with its lease; the one whose key was created first has the turn. A waiter waits
-//! for the one before it alone, so the end of a turn wakes one of them. The key's creation revision rises from turn to
-//! turn, which makes it a fencing token.
+//! Each waiter creates a key under the lock's name, attached to its lease. The oldest key holds the lock. A
+//! waiter waits only for its predecessor, so a release unblocks one waiter. The create revision increases
+//! from holder to holder, which makes it a fencing token.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use chainfire_proto::{
         compare::{CompareResult, CompareTarget, TargetUnion},
         range_request::{SortOrder, SortTarget},
         request_op::Request as Op,
-        response_op::Response as Answer,
+        response_op::Response as OpResponse,
     },
     mvccpb::KeyValue,
 };
@@ -31,19 +31,19 @@ use crate::{
     status::{self, unexpected},
 };
 
-/// The time of a lease that is made for somebody who brings none, as etcd's.
+/// TTL of the lease granted to a caller that supplies none. Matches etcd.
 const LEASE_TTL_S: i64 = 60;
 
-/// A place among those who wait.
+/// A waiter's entry in a lock or election queue.
 #[derive(Debug, Clone)]
-pub(crate) struct LockQueue {
-    /// Its key, which is there for as long as it is waited for or has come.
+pub(crate) struct QueueEntry {
+    /// The key, which exists while the waiter is queued or holds the lock.
     pub(crate) key: Bytes,
     /// The revision that created the key.
     pub(crate) revision: i64,
-    /// The lease that it goes with.
+    /// The lease that the key is attached to.
     pub(crate) lease: i64,
-    /// Nobody had it before with this lease.
+    /// False if this lease already had an entry.
     pub(crate) is_new: bool,
 }
 
@@ -62,12 +62,13 @@ fn created_at(key: &Bytes, revision: i64) -> Compare {
     }
 }
 
-/// What all keys under a name begin with.
+/// The key range of a queue.
 fn prefix(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
 }
 
-/// The first record under a name by creation; of those created up to `before`, the last one.
+/// A request for the queue's oldest entry or, given `before`, for the newest entry created at or before that
+/// revision.
 fn by_creation(name: &[u8], before: Option<i64>) -> RangeRequest {
     let (key, range_end) = prefix(name).into_request();
     let order = if before.is_some() { SortOrder::Descend } else { SortOrder::Ascend };
@@ -90,14 +91,15 @@ impl Api {
         }
     }
 
-    /// Takes a place behind those who wait under a name. Who has one with this lease keeps it, with the new value.
-    pub(crate) async fn queue(
+    /// Appends an entry to the queue. If the lease already has one, it keeps its position and gets the new
+    /// value.
+    pub(crate) async fn enqueue(
         &self,
         caller: Caller,
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<LockQueue, Status> {
+    ) -> Result<QueueEntry, Status> {
         let lease = match lease {
             0 => self.grant(caller.clone(), LeaseGrantRequest { ttl: LEASE_TTL_S, id: 0 }).await?.id,
             lease => lease,
@@ -111,35 +113,35 @@ impl Api {
             failure: vec![get],
         };
         let response = self.commit(caller.clone(), txn).await?;
-        let Some(revision) = created(&response) else { return Err(unexpected("a transaction")) };
-        let turn = LockQueue { key, revision, lease, is_new: response.succeeded };
+        let Some(revision) = create_revision(&response) else { return Err(unexpected("a transaction")) };
+        let entry = QueueEntry { key, revision, lease, is_new: response.succeeded };
         if !response.succeeded && !value.is_empty() {
-            self.rewrite(caller, &turn, value).await?;
+            self.update_entry(caller, &entry, value).await?;
         }
-        Ok(turn)
+        Ok(entry)
     }
 
-    /// Gives a place another value; whether it is still there.
-    pub(crate) async fn rewrite(
+    /// Updates an entry's value. Returns the new revision, or `None` if the entry no longer exists.
+    pub(crate) async fn update_entry(
         &self,
         caller: Caller,
-        turn: &LockQueue,
+        entry: &QueueEntry,
         value: Bytes,
     ) -> Result<Option<i64>, Status> {
         let txn = TxnRequest {
-            compare: vec![created_at(&turn.key, turn.revision)],
-            success: vec![put(turn.key.clone(), value, turn.lease)],
+            compare: vec![created_at(&entry.key, entry.revision)],
+            success: vec![put(entry.key.clone(), value, entry.lease)],
             failure: Vec::new(),
         };
         let response = self.commit(caller, txn).await?;
         Ok(response.header.map(|header| header.revision).filter(|_| response.succeeded))
     }
 
-    /// Gives a place up; the revision at which it is gone.
-    pub(crate) async fn leave(&self, caller: Caller, turn: &LockQueue) -> Result<i64, Status> {
-        let delete = DeleteRangeRequest { key: turn.key.clone(), ..DeleteRangeRequest::default() };
+    /// Removes an entry and returns the resulting revision.
+    pub(crate) async fn dequeue(&self, caller: Caller, entry: &QueueEntry) -> Result<i64, Status> {
+        let delete = DeleteRangeRequest { key: entry.key.clone(), ..DeleteRangeRequest::default() };
         let txn = TxnRequest {
-            compare: vec![created_at(&turn.key, turn.revision)],
+            compare: vec![created_at(&entry.key, entry.revision)],
             success: vec![RequestOp { request: Some(Op::RequestDeleteRange(delete)) }],
             failure: Vec::new(),
         };
@@ -147,96 +149,112 @@ impl Api {
         Ok(response.header.map_or(0, |header| header.revision))
     }
 
-    /// Waits until everybody before this place is gone; refused if the place went with its lease.
-    pub(crate) async fn come(&self, caller: &Caller, name: &[u8], turn: &LockQueue) -> Result<(), Status> {
+    /// Waits until all earlier entries are gone. Fails if the entry itself was deleted with its lease.
+    pub(crate) async fn wait_until_first(
+        &self,
+        caller: &Caller,
+        name: &[u8],
+        entry: &QueueEntry,
+    ) -> Result<(), Status> {
         let mut changes = self.changes.subscribe();
-        let mut before: Option<KeyValue> = None;
-        // What was applied by now shows the place itself.
+        let mut predecessor: Option<KeyValue> = None;
+        // Ensure that the local replica has applied the entry itself.
         self.read_index().await?;
         loop {
             changes.mark_unchanged();
-            if let Some(kv) = &before
-                && self.is_there(kv)?
+            if let Some(kv) = &predecessor
+                && self.still_exists(kv)?
             {
-                self.wait(&mut changes).await?;
+                self.wait_for_change(&mut changes).await?;
                 continue;
             }
-            before = self.one(caller, by_creation(name, Some(turn.revision - 1))).await?;
-            if before.is_none() {
+            predecessor = self.read_one(caller, by_creation(name, Some(entry.revision - 1))).await?;
+            if predecessor.is_none() {
                 break;
             }
         }
         self.read_index().await?;
-        let own = KeyValue { key: turn.key.clone(), create_revision: turn.revision, ..KeyValue::default() };
-        // A turn is worth nothing without a living lease.
-        if self.is_there(&own)? { Ok(()) } else { Err(status::refused(refusal::LEASE_NOT_FOUND)) }
+        let own_record =
+            KeyValue { key: entry.key.clone(), create_revision: entry.revision, ..KeyValue::default() };
+        // The lock is acquired only if the lease is still alive.
+        if self.still_exists(&own_record)? { Ok(()) } else { Err(status::refused(refusal::LEASE_NOT_FOUND)) }
     }
 
-    async fn wait(&self, changes: &mut watch::Receiver<()>) -> Result<(), Status> {
+    async fn wait_for_change(&self, changes: &mut watch::Receiver<()>) -> Result<(), Status> {
         match self.stop.run_until_cancelled(changes.changed()).await {
             Some(Ok(())) => Ok(()),
             _ => Err(status::refused(refusal::STOPPED)),
         }
     }
 
-    /// Whether a record of this creation is still there, whatever its value.
-    fn is_there(&self, kv: &KeyValue) -> Result<bool, Status> {
-        let found = self.store.record(&kv.key).map_err(status::unreadable)?;
-        Ok(found.is_some_and(|found| found.create_revision == kv.create_revision))
+    /// Whether the key still exists with the same create revision.
+    fn still_exists(&self, kv: &KeyValue) -> Result<bool, Status> {
+        let stored = self.store.record(&kv.key).map_err(status::unreadable)?;
+        Ok(stored.is_some_and(|stored| stored.create_revision == kv.create_revision))
     }
 
-    /// Who has the turn now.
-    pub(crate) async fn first(&self, caller: &Caller, name: &[u8]) -> Result<Option<KeyValue>, Status> {
-        self.one(caller, by_creation(name, None)).await
+    /// The entry that currently holds the lock or leadership.
+    pub(crate) async fn current_holder(
+        &self,
+        caller: &Caller,
+        name: &[u8],
+    ) -> Result<Option<KeyValue>, Status> {
+        self.read_one(caller, by_creation(name, None)).await
     }
 
-    /// The record of a range that has only one, by what the caller may read now, however long they have waited.
-    async fn one(&self, caller: &Caller, range: RangeRequest) -> Result<Option<KeyValue>, Status> {
+    /// Reads a single record. Uses the caller's current permissions, which may have changed while it waited.
+    async fn read_one(&self, caller: &Caller, range: RangeRequest) -> Result<Option<KeyValue>, Status> {
         let caller = Caller { auth_revision: self.auth()?.revision(), ..caller.clone() };
         Ok(self.read(move |store| store.range(&caller, &range)).await?.kvs.pop())
     }
 
-    /// A place among those that may wait at this node.
-    pub(crate) fn place(&self) -> Result<OwnedSemaphorePermit, Status> {
+    /// Acquires a waiter slot. Waiters count against this node's watch limit.
+    pub(crate) fn acquire_waiter_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
         self.watches.enter_owned().map_err(|_busy| status::refused(refusal::TOO_MANY_REQUESTS))
     }
 }
 
-/// When the record that a transaction put or found was created.
-fn created(response: &TxnResponse) -> Option<i64> {
+/// The create revision of the key that the transaction wrote or read.
+fn create_revision(response: &TxnResponse) -> Option<i64> {
     match response.responses.first()?.response.as_ref()? {
-        Answer::ResponsePut(put) => Some(put.header.as_ref()?.revision),
-        Answer::ResponseRange(range) => Some(range.kvs.first()?.create_revision),
+        OpResponse::ResponsePut(put) => Some(put.header.as_ref()?.revision),
+        OpResponse::ResponseRange(range) => Some(range.kvs.first()?.create_revision),
         _ => None,
     }
 }
 
-/// A place that is given up if its waiter goes away before its turn has come.
-pub(crate) struct Waiting {
+/// Removes a queue entry on drop if its waiter is cancelled before acquiring the lock.
+pub(crate) struct WaiterGuard {
     api: Api,
     caller: Caller,
-    turn: Option<LockQueue>,
+    entry: Option<QueueEntry>,
 }
 
-impl Waiting {
-    /// Of a place that its waiter has taken; one from before is somebody's who may have the turn already.
-    pub(crate) fn new(api: &Api, caller: &Caller, turn: &LockQueue) -> Self {
-        Self { api: api.clone(), caller: caller.clone(), turn: Some(turn.clone()).filter(|turn| turn.is_new) }
+impl WaiterGuard {
+    /// Guards the entry only if it is new. An existing entry belongs to an earlier call, which may already
+    /// hold the lock.
+    pub(crate) fn new(api: &Api, caller: &Caller, entry: &QueueEntry) -> Self {
+        Self {
+            api: api.clone(),
+            caller: caller.clone(),
+            entry: Some(entry.clone()).filter(|entry| entry.is_new),
+        }
     }
 
-    /// The turn has come.
-    pub(crate) fn done(mut self) {
-        self.turn = None;
+    /// Keeps the entry, once the lock is acquired.
+    pub(crate) fn disarm(mut self) {
+        self.entry = None;
     }
 }
 
-impl Drop for Waiting {
+impl Drop for WaiterGuard {
     fn drop(&mut self) {
-        let Some(turn) = self.turn.take() else { return };
-        let (api, caller) = (self.api.clone(), self.caller.clone());
+        let Some(entry) = self.entry.take() else { return };
+        let api = self.api.clone();
+        let caller = self.caller.clone();
         let tasks = Arc::clone(&self.api.node).tasks.clone();
         tasks.spawn("abandoned turn", async move {
-            if let Err(status) = api.leave(caller, &turn).await {
+            if let Err(status) = api.dequeue(caller, &entry).await {
                 tracing::debug!(%status, "a place was not given up; it goes with its lease");
             }
         });

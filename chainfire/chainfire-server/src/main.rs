@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Serves RocksDB's allocations too; see flaredb-server's.
+/// Also serves RocksDB's allocations. See the allocator in flaredb-server.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

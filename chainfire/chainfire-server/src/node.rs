@@ -1,4 +1,4 @@
-//! One node of a ChainFire cluster: its folder, its store, and what it says of itself.
+//! One node of a ChainFire cluster: its data directory, store and member attributes.
 
 use std::{
     ops::Deref,
@@ -24,74 +24,75 @@ use crate::{
     commands::{StoreCommands, command},
     config::{Config, RequestLimits},
     lease_expiry::LeaseExpiry,
-    recent::Recent,
+    recent::RecentRevisions,
     tokens::Tokens,
 };
 
-/// The region of all keys.
+/// The single region that holds all keys.
 pub(crate) const REGION: u64 = 1;
-/// Passwords that are hashed or compared at once; each takes a core for a moment.
+/// Maximum number of concurrent password hash operations, which are CPU-heavy.
 const PASSWORDS_MAX: u32 = 16;
-/// Snapshots that are saved at once; each takes some memory and a thread.
+/// Maximum number of concurrent snapshot saves. Each uses a thread and some memory.
 pub(crate) const SNAPSHOTS_MAX: u32 = 2;
-/// A node that does not connect within this time, or says nothing for twice as long, is not there.
-const SILENCE_MAX: Duration = Duration::from_secs(2);
-/// How long a node waits before it says again who it is.
-const INTRODUCTION_PAUSE: Duration = Duration::from_millis(500);
+/// The connect timeout for peers, and the keep-alive interval and timeout.
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay between attempts to publish this node's member attributes.
+const PUBLISH_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One node.
+/// The state of a running node.
 #[derive(Debug)]
 pub(crate) struct Node {
-    /// Its folder, opened.
+    /// The open data directory.
     pub(crate) host: Host,
-    /// Its replica of the region, and its consensus.
+    /// The local replica and its Raft group.
     pub(crate) hosted: Arc<Hosted>,
-    /// What the replica holds.
+    /// The replica's key-value store.
     pub(crate) store: Store,
     /// The newest revisions, for watches.
-    pub(crate) recent: Recent,
-    /// Changes whenever the store does.
+    pub(crate) recent: RecentRevisions,
+    /// Signalled on every store change.
     pub(crate) changes: watch::Sender<()>,
-    /// The newest revision of an answer. Where the leader has made it, this replica may not have it yet.
-    pub(crate) told: AtomicI64,
-    /// Who leads.
+    /// The highest revision sent in a response. After a forwarded write, it may be ahead of the local
+    /// replica.
+    pub(crate) reported_revision: AtomicI64,
+    /// The current leader and term.
     pub(crate) leadership: watch::Receiver<Leadership>,
-    /// Whether anybody does, as far as this node can tell.
-    pub(crate) is_led: watch::Sender<bool>,
-    /// The name by which the member list calls it.
+    /// Whether this node is in contact with a leader.
+    pub(crate) has_leader: watch::Sender<bool>,
+    /// The node's name in the member list.
     pub(crate) name: String,
-    /// The cluster's number, made of its name.
+    /// Derived from the cluster's name.
     pub(crate) cluster_id: u64,
-    /// Where clients reach this node.
+    /// The advertised client URLs.
     pub(crate) client_urls: Vec<String>,
-    /// Reaches peers.
+    /// Opens connections to peers.
     pub(crate) connector: Peers,
-    /// Whether nodes speak TLS to each other.
+    /// Whether peer connections use TLS.
     pub(crate) is_secure: bool,
-    /// Where tasks are started.
+    /// Spawns background tasks.
     pub(crate) tasks: Tasks,
-    /// Keeps leases alive, while this node leads.
+    /// Renews and expires leases while this node is the leader.
     pub(crate) lease_expiry: LeaseExpiry,
-    /// What a client's request may be.
+    /// Size limits for client requests.
     pub(crate) requests: RequestLimits,
-    /// Which users' tokens are good.
+    /// Issues and validates auth tokens.
     pub(crate) tokens: Tokens,
-    /// Bounds the passwords that are looked at at once.
+    /// Limits concurrent password hashing.
     pub(crate) passwords: Admission,
     /// Bounds the open watches.
     pub(crate) watches: Admission,
-    /// How often watches are told how far they are.
+    /// Interval between watch progress notifications.
     pub(crate) watch_progress: Duration,
-    /// Bounds the snapshots that are saved at once.
+    /// Limits concurrent snapshot saves.
     pub(crate) snapshots: Admission,
-    /// Ends watches.
+    /// Cancelled on shutdown to end watches.
     pub(crate) stop: CancellationToken,
 }
 
-/// How the services of other nodes are reached.
+/// Opens gRPC channels to other nodes.
 pub(crate) struct Peers {
     dial: Box<Dial>,
-    /// Where the node is that led last, and the one connection by which all requests are passed on to it.
+    /// The last known leader's endpoint and the channel shared by all forwarded requests.
     leader: Mutex<Option<(String, Channel)>>,
 }
 
@@ -108,20 +109,21 @@ impl Peers {
         Self { dial: Box::new(dial), leader: Mutex::default() }
     }
 
-    /// A connection to a node, made when it is first used.
+    /// Returns a channel that connects on first use.
     pub(crate) fn channel(&self, endpoint: &str) -> Result<Channel, tonic::transport::Error> {
-        let endpoint = (self.dial)(endpoint)?.connect_timeout(SILENCE_MAX);
-        Ok(endpoint.keep_alive(SILENCE_MAX, SILENCE_MAX).connect_lazy())
+        let endpoint = (self.dial)(endpoint)?.connect_timeout(PEER_TIMEOUT);
+        Ok(endpoint.keep_alive(PEER_TIMEOUT, PEER_TIMEOUT).connect_lazy())
     }
 
-    /// The connection to the node that leads.
+    /// Returns the cached channel to the leader, replacing it if the endpoint changed.
     pub(crate) fn leader(&self, endpoint: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut known = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, channel)) = known.as_ref().filter(|(at, _)| at == endpoint) {
+        let mut cached = self.leader.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, channel)) = cached.as_ref().filter(|(cached_endpoint, _)| cached_endpoint == endpoint)
+        {
             return Ok(channel.clone());
         }
         let channel = self.channel(endpoint)?;
-        *known = Some((endpoint.to_owned(), channel.clone()));
+        *cached = Some((endpoint.to_owned(), channel.clone()));
         Ok(channel)
     }
 }
@@ -135,10 +137,8 @@ impl Deref for Node {
 }
 
 impl Node {
-    /// Opens the node's folder and starts its part in consensus.
-    ///
-    /// # Errors
-    /// [`OpenError`]; nothing of another node's or cluster's data is touched.
+    /// Opens the data directory and starts Raft. Fails without modifying the data if it belongs to another
+    /// node or cluster.
     pub(crate) async fn open(
         config: &Config,
         name: String,
@@ -147,26 +147,26 @@ impl Node {
     ) -> Result<Self, OpenError> {
         let dial = || flaredb_node::dial(context.tls.as_ref());
         let host = Host::open(settings(config, Connector::new(dial()))).await?;
-        let mut opened = None;
+        let mut opened_store = None;
         let commands = |engine: &flaredb_engine::Engine, id| {
             let store = Store::open(engine, id)?;
-            opened = Some(store.clone());
+            opened_store = Some(store.clone());
             Ok::<_, flaredb_engine::EngineError>(StoreCommands(store))
         };
         let hosted = host.region(REGION, config.storage.write_limits(), commands).await?;
-        let store = opened.ok_or_else(|| OpenError::Engine("the store was not opened".into()))?;
+        let store = opened_store.ok_or_else(|| OpenError::Engine("the store was not opened".into()))?;
         let changes = watch::Sender::new(());
-        let woken = changes.clone();
-        store.set_listener(Box::new(move || woken.send_replace(())));
+        let notifier = changes.clone();
+        store.set_listener(Box::new(move || notifier.send_replace(())));
         Ok(Self {
             host,
             leadership: hosted.group.watch_leadership(),
-            is_led: watch::Sender::new(true),
+            has_leader: watch::Sender::new(true),
             hosted: Arc::new(hosted),
-            recent: Recent::of(store.clone()),
+            recent: RecentRevisions::new(store.clone()),
             store,
             changes,
-            told: AtomicI64::default(),
+            reported_revision: AtomicI64::default(),
             cluster_id: cluster_id(&config.cluster.id),
             name,
             client_urls,
@@ -184,12 +184,12 @@ impl Node {
         })
     }
 
-    /// Whether this node leads, as far as it knows.
-    pub(crate) fn leads(&self) -> bool {
+    /// Whether this node believes that it is the leader.
+    pub(crate) fn is_leader(&self) -> bool {
         self.hosted.group.leads()
     }
 
-    /// This node's name, and where clients reach it.
+    /// This node's name and client URLs.
     pub(crate) fn attributes(&self) -> MemberAttributes {
         MemberAttributes {
             id: self.identity.node_id,
@@ -198,26 +198,27 @@ impl Node {
         }
     }
 
-    /// Tells the cluster this node's attributes, until the store has them.
-    pub(crate) async fn introduce(self: Arc<Self>) {
-        let own = self.attributes();
+    /// Proposes this node's attributes until they appear in the store.
+    pub(crate) async fn publish_attributes(self: Arc<Self>) {
+        let attributes = self.attributes();
         loop {
             match self.store.members() {
-                Ok(members) if members.contains(&own) => return,
-                Ok(_) => self.propose_introduction(&own).await,
+                Ok(members) if members.contains(&attributes) => return,
+                Ok(_) => self.propose_attributes(&attributes).await,
                 Err(error) => tracing::debug!(%error, "the members cannot be read yet"),
             }
-            tokio::time::sleep(INTRODUCTION_PAUSE).await;
+            tokio::time::sleep(PUBLISH_RETRY_INTERVAL).await;
         }
     }
 
-    async fn propose_introduction(&self, own: &MemberAttributes) {
-        // A node that was added and is not known here yet has nothing to say.
-        if !self.hosted.group.status().members.iter().any(|member| member.id == own.id) {
+    async fn propose_attributes(&self, attributes: &MemberAttributes) {
+        // A newly added node must wait until it sees itself in the membership.
+        if !self.hosted.group.status().members.iter().any(|member| member.id == attributes.id) {
             return;
         }
-        let command = command(Caller::default(), Request::Member(own.clone()));
-        let (bytes, encode) = (command.encoded_len(), || command.encode_to_vec().into());
+        let command = command(Caller::default(), Request::Member(attributes.clone()));
+        let bytes = command.encoded_len();
+        let encode = || command.encode_to_vec().into();
         if let Err(error) = self.hosted.proposals.propose_anywhere(false, bytes, encode).await {
             tracing::debug!(%error, "the cluster was not told where clients find this node; it is told again");
         }
@@ -243,7 +244,7 @@ fn settings(config: &Config, connector: Connector) -> Settings {
     }
 }
 
-/// The same on every node of a cluster, and hardly the same for another one.
+/// Hashes the cluster name, so that all nodes derive the same ID and other clusters are unlikely to.
 fn cluster_id(name: &str) -> u64 {
     let hash = Sha256::digest(name);
     hash.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))

@@ -1,9 +1,8 @@
-//! Operator commands.
+//! Operator commands for a running cluster. They cover what etcd's tools lack: gossip, gossip keys, the
+//! registry and a one-table cluster status.
 //!
-//! An operator's verbs against nodes that run, for what etcd's own tools do not know: gossip, its keys, the registry; and for
-//! how the cluster is, in one table.
-//!
-//! Data goes to stdout, talk to stderr. Exit codes are those of every command line ([`photon_runtime::operator::Exit`]).
+//! Data goes to stdout and messages to stderr. Exit codes are shared by all CLIs
+//! ([`photon_runtime::operator::Exit`]).
 
 mod connect;
 mod failure;
@@ -23,7 +22,7 @@ use photon_runtime::{
 };
 
 use self::connect::Connect;
-pub(crate) use self::{member::Verb as Member, snapshot::Snapshot};
+pub(crate) use self::{member::MemberCommand as Member, snapshot::Snapshot};
 
 /// Global options.
 #[derive(Debug, Clone, Args)]
@@ -39,40 +38,41 @@ pub(crate) struct Options {
 /// Gossip subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Gossip {
-    /// Generate, list and rotate keys. Rotation takes three steps, each on all nodes: add the new key, use it, remove the old one.
+    /// Generate, list and rotate keys. Rotation takes three steps, each on all nodes: add the new key, use
+    /// it, remove the old one.
     #[command(subcommand)]
-    Keys(keys::Verb),
+    Keys(keys::KeyCommand),
 }
 
-/// Shows who belongs to the cluster and which machines are there.
+/// Lists cluster members and gossip nodes.
 pub(crate) fn members(options: &Options) -> ExitCode {
     run(members::run(options))
 }
 
 /// Adds or removes a member.
-pub(crate) fn member(verb: Member, options: &Options) -> ExitCode {
-    run(member::run(verb, options))
+pub(crate) fn member(command: Member, options: &Options) -> ExitCode {
+    run(member::run(command, options))
 }
 
-/// Shows how each member of the cluster is.
+/// Shows each member's status.
 pub(crate) fn status(options: &Options) -> ExitCode {
     run(status::run(options))
 }
 
-/// Shows what is registered.
+/// Lists registered services or instances.
 pub(crate) fn services(name: Option<&str>, options: &Options) -> ExitCode {
     run(services::run(name, options))
 }
 
-/// Does something about gossip.
-pub(crate) fn gossip(verb: Gossip, options: &Options) -> ExitCode {
-    let Gossip::Keys(verb) = verb;
-    run(keys::run(verb, options))
+/// Runs a `gossip` subcommand.
+pub(crate) fn gossip(command: Gossip, options: &Options) -> ExitCode {
+    let Gossip::Keys(command) = command;
+    run(keys::run(command, options))
 }
 
-/// Does something with snapshots.
-pub(crate) fn snapshot(verb: Snapshot, options: &Options) -> ExitCode {
-    run(snapshot::run(verb, options))
+/// Runs a `snapshot` subcommand.
+pub(crate) fn snapshot(command: Snapshot, options: &Options) -> ExitCode {
+    run(snapshot::run(command, options))
 }
 
 /// Prints the completion script of a shell.
@@ -80,16 +80,16 @@ pub(crate) fn completions(shell: Shell, command: Command) -> ExitCode {
     run(async { Ok(operator::completions(shell, command)?) })
 }
 
-/// Writes the manual into a folder.
-pub(crate) fn manual(folder: &Path, command: Command) -> ExitCode {
-    run(async { Ok(operator::manual(folder, command)?) })
+/// Writes man pages to a directory.
+pub(crate) fn manual(dir: &Path, command: Command) -> ExitCode {
+    run(async { Ok(operator::manual(dir, command)?) })
 }
 
-/// A verb is one conversation; one thread is enough.
+/// Runs a command on a single-threaded runtime and returns its exit code.
 fn run(work: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let done = runtime.map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(work));
-    match done {
+    let result = runtime.map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(work));
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => failure::report(&error),
     }

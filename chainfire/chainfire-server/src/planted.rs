@@ -1,13 +1,13 @@
-//! A bug that whoever starts a server by `PHOTON_PLANTED_BUG` switches on, to prove that tests would find it. Only with the
-//! feature `planted`.
+//! A deliberate bug, enabled by `PHOTON_PLANTED_BUG`, that proves that the tests would catch it. Requires the
+//! `planted` feature.
 
-/// Whether a look at a lease hides those that were granted before it and not looked at yet, so that they never end.
+/// Whether tracking a lease skips earlier, unscanned grants, so that they never expire.
 #[cfg(feature = "planted")]
 pub(crate) fn hides_older_leases() -> bool {
     std::env::var_os("PHOTON_PLANTED_BUG").is_some_and(|bug| bug == "hide-older-leases")
 }
 
-/// Whether a look at a lease hides those that were granted before it and not looked at yet, so that they never end.
+/// Always false without the `planted` feature.
 #[cfg(not(feature = "planted"))]
 pub(crate) const fn hides_older_leases() -> bool {
     false

@@ -1,7 +1,8 @@
-//! The newest revisions, read and decoded once for all watches.
+//! A cache of the latest revisions, decoded once for all watches.
 //!
-//! Watches that keep up all want the same few revisions. Whoever comes first reads them from the store's history; the
-//! others take what was read. A watch that is behind what is kept here reads the history by itself.
+//! Up-to-date watches all need the same few revisions. The first to need one reads it from the store's
+//! history, and the others use the cached copy. A watch that lags behind the cache reads the history
+//! directly.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -9,74 +10,69 @@ use chainfire_store::{Events, Revision, Store, StoreError};
 use flaredb_engine::EventLimits;
 use tokio::sync::Mutex;
 
-/// What one read of the history brings at most.
+/// Limits for one history read.
 const BATCH: EventLimits = EventLimits { revisions_max: 256, bytes_max: 1 << 20 };
-/// Revisions that are kept, and their events.
+/// Cache capacity, in revisions and in events.
 const REVISIONS_MAX: usize = 1_024;
 const EVENTS_MAX: usize = 16_384;
 
-/// Revisions in order, and the first one that was not looked at.
+/// A batch of consecutive revisions.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
-    /// The revisions.
     pub(crate) revisions: Vec<Arc<Revision>>,
-    /// Where to go on.
+    /// The revision at which the next read starts.
     pub(crate) next: i64,
 }
 
-/// The newest revisions of a store.
+/// Caches a store's latest revisions.
 #[derive(Debug)]
-pub(crate) struct Recent {
+pub(crate) struct RecentRevisions {
     store: Store,
-    kept: Mutex<Kept>,
+    cache: Mutex<Cache>,
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct Cache {
     revisions: VecDeque<Arc<Revision>>,
     events: usize,
-    /// The first revision from which all are here.
+    /// The start of the cached range, inclusive.
     from: i64,
-    /// The first revision that was not looked at.
+    /// The end of the cached range, exclusive.
     next: i64,
 }
 
-impl Recent {
-    /// Those of this store.
-    pub(crate) fn of(store: Store) -> Self {
-        Self { store, kept: Mutex::default() }
+impl RecentRevisions {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, cache: Mutex::default() }
     }
 
-    /// The revisions from `from` on, some of them.
-    ///
-    /// # Errors
-    /// When `from` is compacted, or the history cannot be read.
+    /// Returns a batch of revisions starting at `from`. Fails if `from` has been compacted.
     pub(crate) async fn read(&self, from: i64) -> Result<Batch, StoreError> {
-        let mut kept = self.kept.lock().await;
-        if let Some(batch) = kept.read(from) {
+        let mut cache = self.cache.lock().await;
+        if let Some(batch) = cache.read(from) {
             return Ok(batch);
         }
-        if kept.next > from {
-            // It is behind what is kept, and there is no reason that others wait for it.
-            drop(kept);
+        if cache.next > from {
+            // This watch lags behind the cache. Release the lock so that other watches do not wait for it.
+            drop(cache);
             return self.history(from).await;
         }
         let batch = self.history(from).await?;
-        kept.append(from, &batch);
+        cache.append(from, &batch);
         Ok(batch)
     }
 
     async fn history(&self, from: i64) -> Result<Batch, StoreError> {
         let store = self.store.clone();
-        let read = tokio::task::spawn_blocking(move || store.events(from, BATCH)).await;
-        // The runtime ends, and the watch with it.
-        let Events { revisions, next } = read.map_err(|_ending| StoreError::Installing)??;
+        let result = tokio::task::spawn_blocking(move || store.events(from, BATCH)).await;
+        // The task is cancelled only at runtime shutdown, which also ends the watch.
+        let Events { revisions, next } = result.map_err(|_cancelled| StoreError::Installing)??;
         Ok(Batch { revisions: revisions.into_iter().map(Arc::new).collect(), next })
     }
 }
 
-impl Kept {
-    /// What is kept from `from` on; `None` if that is not here.
+impl Cache {
+    /// Returns `None` if `from` is outside the cached range.
     fn read(&self, from: i64) -> Option<Batch> {
         if from < self.from || from >= self.next {
             return None;
@@ -84,9 +80,9 @@ impl Kept {
         let start = self.revisions.partition_point(|revision| revision.revision < from);
         let revisions = self.revisions.iter().skip(start).take(BATCH.revisions_max).cloned();
         let revisions: Vec<_> = revisions.collect();
-        let all = start + revisions.len() == self.revisions.len();
+        let reached_end = start + revisions.len() == self.revisions.len();
         let last = revisions.last().map_or(from, |last| last.revision + 1);
-        Some(Batch { revisions, next: if all { self.next } else { last } })
+        Some(Batch { revisions, next: if reached_end { self.next } else { last } })
     }
 
     fn append(&mut self, from: i64, batch: &Batch) {
@@ -119,29 +115,29 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_given_from_any_place_and_nothing_else_is() {
-        let mut kept = Kept::default();
-        kept.append(5, &batch(5..8));
-        kept.append(8, &batch(8..10));
-        let read = kept.read(7).unwrap();
-        assert_eq!((numbers(&read), read.next), (vec![7, 8, 9], 10));
-        assert!(kept.read(4).is_none() && kept.read(10).is_none());
+    fn cache_serves_only_cached_range() {
+        let mut cache = Cache::default();
+        cache.append(5, &batch(5..8));
+        cache.append(8, &batch(8..10));
+        let result = cache.read(7).unwrap();
+        assert_eq!((numbers(&result), result.next), (vec![7, 8, 9], 10));
+        assert!(cache.read(4).is_none() && cache.read(10).is_none());
     }
 
     #[test]
-    fn oldest_revisions_go_first_and_are_not_said_to_be_here() {
-        let mut kept = Kept::default();
-        kept.append(2, &batch(2..2_000));
-        assert!(kept.read(900).is_none());
-        assert_eq!(numbers(&kept.read(1_999).unwrap()), [1_999]);
+    fn oldest_revisions_are_evicted() {
+        let mut cache = Cache::default();
+        cache.append(2, &batch(2..2_000));
+        assert!(cache.read(900).is_none());
+        assert_eq!(numbers(&cache.read(1_999).unwrap()), [1_999]);
     }
 
     #[test]
-    fn gap_begins_anew() {
-        let mut kept = Kept::default();
-        kept.append(2, &batch(2..4));
-        kept.append(9, &batch(9..10));
-        assert!(kept.read(3).is_none());
-        assert_eq!(numbers(&kept.read(9).unwrap()), [9]);
+    fn gap_resets_cache() {
+        let mut cache = Cache::default();
+        cache.append(2, &batch(2..4));
+        cache.append(9, &batch(9..10));
+        assert!(cache.read(3).is_none());
+        assert_eq!(numbers(&cache.read(9).unwrap()), [9]);
     }
 }

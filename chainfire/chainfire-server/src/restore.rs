@@ -1,11 +1,12 @@
-//! The data folder of a new cluster's node, made of a snapshot that ChainFire or etcd has saved.
+//! Creates the data directory for a node of a new cluster from a ChainFire or etcd snapshot.
 //!
-//! Every first member is given the same snapshot and the same members, so all begin at the same place in a log that has
-//! nothing in it yet: the snapshot is what came of the entries before. A member that is added later gets it from them.
+//! All initial members restore the same snapshot with the same member list, so they start with identical
+//! state at the same index of an empty log. Members added later receive the state from them.
 //!
-//! Clients go on that knew the old cluster, and some know later revisions than the snapshot has. If the new cluster gave the
-//! same numbers to other changes, a watch would miss what was undone, and a compare would hold for a record that nobody has
-//! read. So the first change has a revision far behind those of the snapshot, and those between them count as compacted.
+//! Clients of the old cluster may know revisions newer than the snapshot. If the new cluster reused those
+//! numbers, a watch would miss the rollback, and a compare could succeed against a record that the client
+//! never read. The first change therefore gets a much higher revision, and the skipped revisions count as
+//! compacted.
 
 use std::{
     fs::{self, File},
@@ -14,7 +15,7 @@ use std::{
 
 use chainfire_store::{
     Store,
-    backend::{Bucket, GoOn, Import, ImportError},
+    backend::{Bucket, Import, ImportError, RevisionBump},
 };
 use clap::Parser;
 use flaredb_engine::{Durability, Engine, Options, RegionId};
@@ -25,15 +26,15 @@ use flaredb_node::{
 
 use crate::{
     node::REGION,
-    snapshot_file::{FileError, Reader, Row, trust, verify},
+    snapshot_file::{FileError, Reader, Row, unverified_size, verify},
 };
 
-/// Memory for the database while it is written.
+/// Memory for the database during the import.
 const MEMORY_BYTES: u64 = 64 << 20;
-/// More revisions than a cluster writes between two backups.
-const GAP: u64 = 1_000_000_000;
+/// Number of revisions to skip. More than a cluster writes between two backups.
+const REVISION_GAP: u64 = 1_000_000_000;
 
-/// What a restore must be told.
+/// Required restore arguments.
 #[derive(Debug, Parser)]
 pub struct Args {
     /// ChainFire or etcd snapshot from `chainfire snapshot save` or `etcdctl snapshot save`.
@@ -55,12 +56,13 @@ pub struct Args {
 /// Optional restore settings; must match on all initial members.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub struct Choices {
-    /// Accept a file whose trailing `snapshot save` hash is wrong or missing, such as member/snap/db of a lost etcd.
+    /// Accept a file whose trailing `snapshot save` hash is wrong or missing, such as member/snap/db of a
+    /// lost etcd.
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Increase the revision by this amount and compact the history, as etcdutl does. By default, history is kept and the first write
-    /// gets a revision that no client of the old cluster can have seen. 0 continues at the next revision, which is safe only if no client
-    /// of the old cluster is reused.
+    /// Increase the revision by this amount and compact the history, as etcdutl does. By default, history is
+    /// kept and the first write gets a revision that no client of the old cluster can have seen. 0 continues
+    /// at the next revision, which is safe only if no client of the old cluster is reused.
     #[arg(long, value_name = "REVISIONS")]
     pub bump_revision: Option<u64>,
     /// Compact the snapshot's history. Implied by --bump-revision; provided for etcdutl compatibility.
@@ -69,24 +71,24 @@ pub struct Choices {
 }
 
 impl Choices {
-    /// The snapshot as it is, for a cluster without old clients.
+    /// Restores without a revision bump, for a cluster with no old clients.
     const COPY: Self = Self { skip_hash_check: false, bump_revision: Some(0), mark_compacted: false };
 
-    fn go_on(self) -> GoOn {
+    fn revision_policy(self) -> RevisionBump {
         match self.bump_revision {
-            None => GoOn::Behind(GAP),
-            Some(0) if !self.mark_compacted => GoOn::Next,
-            Some(revisions) => GoOn::Compacted(revisions),
+            None => RevisionBump::Behind(REVISION_GAP),
+            Some(0) if !self.mark_compacted => RevisionBump::Next,
+            Some(revisions) => RevisionBump::Compacted(revisions),
         }
     }
 }
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
-    /// Into which folder.
+    /// The data directory that was created.
     pub folder: PathBuf,
-    /// Bytes of the snapshot.
+    /// The snapshot's size.
     pub bytes: u64,
     /// The revision at which the new cluster begins.
     pub revision: i64,
@@ -95,28 +97,28 @@ pub struct Restored {
 /// Why a snapshot was not restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The file is of no use.
+    /// The snapshot file is unreadable or invalid.
     #[error(transparent)]
     File(#[from] FileError),
-    /// There is something in the folder already.
+    /// The data directory is not empty.
     #[error("{} is not empty; a snapshot is restored into a new folder", .0.display())]
     Occupied(PathBuf),
-    /// The folder cannot be looked at.
+    /// The data directory cannot be listed.
     #[error("cannot inspect {}", path.display())]
     Folder {
-        /// The folder.
+        /// The data directory.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
     /// The node is not among the members.
     #[error("node {0} is not a member; give --member {0}=URL as well")]
     NotAMember(u64),
-    /// The folder cannot be made this node's.
+    /// The data directory cannot be claimed for this node.
     #[error(transparent)]
     Claim(#[from] ClaimError),
-    /// What is in it makes no store.
+    /// The snapshot's contents could not be imported.
     #[error("the snapshot cannot be restored")]
     Import(#[from] ImportError),
     /// The database cannot be opened.
@@ -133,31 +135,31 @@ fn member(text: &str) -> Result<InitialMember, String> {
     }
 }
 
-/// Restores a snapshot as it is, for a cluster that no client of the old one will use.
+/// Restores a snapshot without a revision bump. Only safe if no client of the old cluster will connect.
 ///
 /// # Errors
-/// [`RestoreError`]; the folder is of no use then and can be removed.
+/// See [`RestoreError`]. A partially restored data directory is unusable and can be removed.
 pub fn restore(args: &Args) -> Result<Restored, RestoreError> {
     restore_with(args, Choices::COPY)
 }
 
-/// Restores a snapshot.
+/// Restores a snapshot with the given options.
 ///
 /// # Errors
-/// As [`restore`].
+/// Same as [`restore`].
 pub fn restore_with(args: &Args, choices: Choices) -> Result<Restored, RestoreError> {
     if !args.members.iter().any(|member| member.id == args.node_id) {
         return Err(RestoreError::NotAMember(args.node_id));
     }
     check_empty(args)?;
     let mut file = File::open(&args.snapshot).map_err(FileError::from)?;
-    let bytes = if choices.skip_hash_check { trust(&file)? } else { verify(&file)? };
+    let bytes = if choices.skip_hash_check { unverified_size(&file)? } else { verify(&file)? };
     let mut database = Reader::open(&mut file, bytes)?;
     let identity = Identity { service: "chainfire", node_id: args.node_id, cluster: args.cluster.clone() };
     identity.claim(&args.data_dir)?;
     let options =
         Options { durability: Durability::Flushed, memory_bytes: MEMORY_BYTES, ..Options::default() };
-    let engine = Engine::open(&args.data_dir.join("state"), options).map_err(failed)?;
+    let engine = Engine::open(&args.data_dir.join("state"), options).map_err(engine_error)?;
     let mut import = Import::begin(&engine, RegionId(REGION))?;
     for bucket in Import::BUCKETS {
         for row in rows(&mut database, bucket)? {
@@ -165,41 +167,41 @@ pub fn restore_with(args: &Args, choices: Choices) -> Result<Restored, RestoreEr
             import.row(bucket, key, value)?;
         }
     }
-    import.finish_at(choices.go_on(), |entries| position(args, entries))?;
-    let revision = Store::open(&engine, RegionId(REGION)).map_err(failed)?.revision();
+    import.finish_at(choices.revision_policy(), |entries| initial_position(args, entries))?;
+    let revision = Store::open(&engine, RegionId(REGION)).map_err(engine_error)?.revision();
     Ok(Restored { folder: args.data_dir.clone(), bytes, revision })
 }
 
-/// The rows of a bucket. Only that of the keys must be there: older versions of etcd did not have all others.
+/// Returns a bucket's rows. Only the key bucket is required, because older etcd versions lack some others.
 fn rows(
     database: &mut Reader<&mut File>,
     bucket: Bucket,
 ) -> Result<impl Iterator<Item = Result<Row, FileError>>, FileError> {
     match database.rows(bucket.name())? {
         None if bucket == Bucket::Key => Err(FileError::NoBucket(bucket.name())),
-        found => Ok(found.into_iter().flatten()),
+        bucket_rows => Ok(bucket_rows.into_iter().flatten()),
     }
 }
 
-/// Behind so many entries, the new cluster's log begins.
-fn position(args: &Args, entries: u64) -> std::io::Result<flaredb_engine::Applied> {
+/// The initial Raft position of the new cluster, whose log starts after `entries` entries.
+fn initial_position(args: &Args, entries: u64) -> std::io::Result<flaredb_engine::Applied> {
     let members = args.members.iter().map(|member| (member.id, member.endpoint.clone()));
     let position = flaredb_raft::Applied::beginning(entries, members)?;
     Ok(flaredb_engine::Applied { index: position.index, host: position.host })
 }
 
 fn check_empty(args: &Args) -> Result<(), RestoreError> {
-    let folder = &args.data_dir;
-    match fs::read_dir(folder) {
+    let dir = &args.data_dir;
+    match fs::read_dir(dir) {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
-            Some(_) => Err(RestoreError::Occupied(folder.clone())),
+            Some(_) => Err(RestoreError::Occupied(dir.clone())),
         },
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(source) => Err(RestoreError::Folder { path: folder.clone(), source }),
+        Err(source) => Err(RestoreError::Folder { path: dir.clone(), source }),
     }
 }
 
-fn failed(error: impl std::error::Error + Send + Sync + 'static) -> RestoreError {
+fn engine_error(error: impl std::error::Error + Send + Sync + 'static) -> RestoreError {
     RestoreError::Engine(Box::new(error))
 }

@@ -1,7 +1,7 @@
-//! The server process: binds etcd's port, opens the node, and puts its services behind the two ports.
+//! The server process: opens the node and serves it on two ports.
 //!
-//! The process's own port is for the nodes of the cluster alone: consensus, and etcd's services as a node that follows
-//! needs them of the one that leads. Etcd's port is for etcd's clients.
+//! The peer port carries Raft traffic and the etcd requests that followers forward to the leader. The client
+//! port serves etcd clients.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -14,8 +14,8 @@ use chainfire_proto::{
     v3lockpb::lock_server::LockServer,
 };
 use flaredb_node::{
-    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::Answers, open_or_rebuild,
-    peers_only, until,
+    BackgroundTasks, MemoryUse, PEER_FINISHING, PEER_STREAMS, PEER_VITAL, audit::AuditsHandler,
+    open_or_rebuild, peers_only, until,
 };
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, Service, StartError, Started, Tls, config::check_address,
@@ -24,7 +24,7 @@ use tonic::service::interceptor::InterceptedService;
 
 use crate::{
     agent,
-    api::{Api, From},
+    api::{Api, Origin},
     config::Config,
     failure_detector::{self, FailureDetector},
     gossip::{self, Gossip},
@@ -33,14 +33,14 @@ use crate::{
     tokens,
 };
 
-/// They last: a watch until its client has no more, a snapshot as long as it is large.
+/// Long-running RPCs, such as watches and snapshot downloads.
 const STREAMS: &[&str] = &[
     "/etcdserverpb.Watch/Watch",
     "/etcdserverpb.Maintenance/Snapshot",
     KEEP_ALIVE,
-    // One that is to be physical, as long as there is something to free.
+    // A physical compaction runs until all space is reclaimed.
     "/etcdserverpb.KV/Compact",
-    // A turn comes when it comes.
+    // Locks and elections can block indefinitely.
     "/v3lockpb.Lock/Lock",
     "/v3electionpb.Election/Campaign",
     "/v3electionpb.Election/Observe",
@@ -59,47 +59,49 @@ impl Service for ChainFire {
         config.check()
     }
 
-    fn examine(config: &Config, own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         check_address("client.listen", config.client.listen)?;
-        gossip::examine(&config.gossip)?;
-        flaredb_node::examine(Self::NAME, &config.node, &config.cluster, own)
+        gossip::preflight(&config.gossip)?;
+        flaredb_node::examine(Self::NAME, &config.node, &config.cluster, tls)
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let client = &config.client;
-        let least = client.tls_min_version;
-        let port = OpenPort::bind("client.listen", client.listen, client.tls, least, &context).await?;
+        let tls_min_version = client.tls_min_version;
+        let port =
+            OpenPort::bind("client.listen", client.listen, client.tls, tls_min_version, &context).await?;
         let urls = client.urls_at(port.address());
         tracing::info!(?urls, "etcd's clients are served here");
         let storage = context.health.condition("storage");
         storage.not_ready("the data folder is being opened");
-        let name = name_of(&config)?;
-        // Boxed: it is large, and what starts servers in tests holds several of them.
+        let name = member_name(&config)?;
+        // Boxed because the future is large, and tests start several servers in one future.
         let open = || Box::pin(Node::open(&config, name.clone(), urls.clone(), &context));
         let node = Arc::new(open_or_rebuild(open).await?);
         storage.ok();
-        register(&node, &context);
-        run_beside(&node, &config, &context);
-        let (mut peers, mut clients) = (peers(&node), http::serve(clients(&node), &node, &context));
+        register_metrics(&node, &context);
+        spawn_background_tasks(&node, &config, &context);
+        let mut peers = peer_services(&node);
+        let mut clients = http::serve(client_services(&node), &node, &context);
         if let Some(listen) = config.gossip.listen {
-            let gossip = gossip(&node, &config, listen, &context).await?;
-            peers = agent::serve(peers, Arc::clone(&gossip));
-            clients = agent::serve(clients, gossip);
+            let gossip = start_gossip(&node, &config, listen, &context).await?;
+            peers = agent::add_gossip_service(peers, Arc::clone(&gossip));
+            clients = agent::add_gossip_service(clients, gossip);
         }
         Ok(Started::new(peers).open(port, clients))
     }
 }
 
-/// What gossip calls the node, so that it has one name in all lists; without gossip, its number.
-fn name_of(config: &Config) -> Result<String, StartError> {
+/// The node's gossip name, so that all lists agree, or its ID if gossip is disabled.
+fn member_name(config: &Config) -> Result<String, StartError> {
     match config.gossip.listen {
         Some(_) => Ok(config.gossip.name()?),
         None => Ok(config.node.id.to_string()),
     }
 }
 
-/// Begins to gossip, and to judge whenever this node leads.
-async fn gossip(
+/// Starts gossip and the failure detector.
+async fn start_gossip(
     node: &Arc<Node>,
     config: &Config,
     listen: SocketAddr,
@@ -109,13 +111,13 @@ async fn gossip(
     let metrics = failure_detector::Metrics::default();
     context.metrics.register(|registry| metrics.register(registry));
     let detector = FailureDetector::new(Arc::clone(node), Arc::clone(&gossip), metrics);
-    context.tasks.spawn("failure detector", until(context.tasks.shutdown(), detector.sit(events)));
+    context.tasks.spawn("failure detector", until(context.tasks.shutdown(), detector.run(events)));
     Ok(gossip)
 }
 
-/// What etcd's clients find.
-fn clients(node: &Arc<Node>) -> GrpcServer {
-    let api = Api { node: Arc::clone(node), from: From::Clients };
+/// The services on the client port.
+fn client_services(node: &Arc<Node>) -> GrpcServer {
+    let api = Api { node: Arc::clone(node), origin: Origin::Clients };
     let message_bytes_max = node.requests.message_bytes_max();
     GrpcServer::new()
         .descriptors(chainfire_proto::FILE_DESCRIPTOR_SET)
@@ -130,10 +132,10 @@ fn clients(node: &Arc<Node>) -> GrpcServer {
         .service(MaintenanceServer::new(api).max_decoding_message_size(message_bytes_max))
 }
 
-/// What the other nodes find.
-fn peers(node: &Arc<Node>) -> GrpcServer {
-    let api = Api { node: Arc::clone(node), from: From::Peers };
-    let audits = Answers::service([Arc::clone(&node.hosted)]);
+/// The services on the peer port.
+fn peer_services(node: &Arc<Node>) -> GrpcServer {
+    let api = Api { node: Arc::clone(node), origin: Origin::Peers };
+    let audits = AuditsHandler::service([Arc::clone(&node.hosted)]);
     GrpcServer::new()
         .descriptors(chainfire_proto::FILE_DESCRIPTOR_SET)
         .descriptors(flaredb_raft::FILE_DESCRIPTOR_SET)
@@ -146,11 +148,11 @@ fn peers(node: &Arc<Node>) -> GrpcServer {
         .internal(InterceptedService::new(MaintenanceServer::new(api.clone()), peers_only(ChainFire::NAME)))
         .internal(InterceptedService::new(LeaseServer::new(api), peers_only(ChainFire::NAME)))
         .internal(InterceptedService::new(audits, peers_only(ChainFire::NAME)))
-        // It bounds its messages itself: a piece of the log is larger than any request.
+        // The Raft service sets its own message limit, because a log batch can exceed any request.
         .internal(InterceptedService::new(node.raft.service(), peers_only(ChainFire::NAME)))
 }
 
-fn register(node: &Arc<Node>, context: &Context) {
+fn register_metrics(node: &Arc<Node>, context: &Context) {
     context.metrics.register(|registry| {
         node.metrics.register(registry);
         node.raft_metrics.register(registry);
@@ -159,24 +161,25 @@ fn register(node: &Arc<Node>, context: &Context) {
     });
 }
 
-/// Starts what goes on beside the requests, and what ends the node after them.
-fn run_beside(node: &Arc<Node>, config: &Config, context: &Context) {
-    let beside = BackgroundTasks { host: &node.host, hosted: &node.hosted, context, serving: &node.stop };
-    beside.start(&config.cluster);
-    beside.audit(config.storage.audits());
-    let introduce = until(context.tasks.shutdown(), Arc::clone(node).introduce());
-    context.tasks.spawn("introduction", introduce);
-    let free = until(
+/// Starts the background tasks, including the one that stops the node after requests have drained.
+fn spawn_background_tasks(node: &Arc<Node>, config: &Config, context: &Context) {
+    let background = BackgroundTasks { host: &node.host, hosted: &node.hosted, context, serving: &node.stop };
+    background.start(&config.cluster);
+    background.audit(config.storage.audits());
+    let publish_task = until(context.tasks.shutdown(), Arc::clone(node).publish_attributes());
+    context.tasks.spawn("introduction", publish_task);
+    let compaction_task = until(
         context.tasks.shutdown(),
-        crate::service::kv::keep(Arc::clone(node), config.storage.retention()),
+        crate::service::kv::run_maintenance(Arc::clone(node), config.storage.retention()),
     );
-    context.tasks.spawn_critical("compaction", free);
+    context.tasks.spawn_critical("compaction", compaction_task);
     let election_max = Duration::from_millis(config.raft.election_timeout_max_ms);
-    let follow = until(context.tasks.shutdown(), leader_check::follow(Arc::clone(node), election_max));
-    context.tasks.spawn_critical("contact", follow);
-    let api = Api { node: Arc::clone(node), from: From::Peers };
-    let keep = until(context.tasks.shutdown(), lease_expiry::keep(api.clone()));
-    context.tasks.spawn_critical("leases", keep);
-    let replace = until(context.tasks.shutdown(), tokens::replace_keys(api));
-    context.tasks.spawn_critical("keys of tokens", replace);
+    let leader_check_task =
+        until(context.tasks.shutdown(), leader_check::monitor(Arc::clone(node), election_max));
+    context.tasks.spawn_critical("contact", leader_check_task);
+    let api = Api { node: Arc::clone(node), origin: Origin::Peers };
+    let lease_task = until(context.tasks.shutdown(), lease_expiry::run(api.clone()));
+    context.tasks.spawn_critical("leases", lease_task);
+    let key_rotation_task = until(context.tasks.shutdown(), tokens::rotate_keys(api));
+    context.tasks.spawn_critical("keys of tokens", key_rotation_task);
 }

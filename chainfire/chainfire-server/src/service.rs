@@ -1,4 +1,4 @@
-//! Etcd's services.
+//! The etcd gRPC services.
 
 mod auth;
 pub(crate) mod cluster;

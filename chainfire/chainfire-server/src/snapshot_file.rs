@@ -1,9 +1,7 @@
-//! The file that `etcdctl snapshot save` writes and that etcd's tools read: a database in the format of bbolt, which is
-//! etcd's, and the SHA-256 of it.
+//! The snapshot file format of `etcdctl snapshot save`: a bbolt database followed by its SHA-256.
 //!
-//! The database is one tree of pages for each bucket, leaves and branches sorted by key, and a tree of the buckets over
-//! them. It is written once from end to end and never changed, so there is no free page in it. What is read may have been
-//! written by anybody: nothing in it is believed before it was looked at.
+//! The database has one B+tree per bucket and a root tree of buckets. It is written sequentially and never
+//! modified, so it has no free pages. Input files are untrusted and are validated as they are read.
 
 mod page;
 mod reader;
@@ -20,82 +18,85 @@ pub(crate) use self::{
     writer::write,
 };
 
-/// Behind the database.
+/// Size of the SHA-256 trailer.
 pub(crate) const HASH_BYTES: u64 = 32;
 
-/// Why a file cannot be used.
+/// An error from reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It cannot be read.
+    /// Reading the file failed.
     #[error("the snapshot cannot be read")]
     Io(#[from] io::Error),
-    /// It is not what was saved.
+    /// The trailing hash does not match the contents.
     #[error("the snapshot is cut short or damaged: its last 32 bytes are not the hash of those before them")]
     Hash,
-    /// It was not saved as a snapshot, or not all of it is there.
+    /// The file has no trailing hash: it is truncated or is a raw database file.
     #[error(
         "the snapshot is cut short or damaged, or has no hash at its end, like member/snap/db of an etcd; \
          --skip-hash-check restores one of those"
     )]
     NoHash,
-    /// It is something else.
+    /// The file is not a bbolt database.
     #[error("this is not an etcd or ChainFire snapshot: its header is invalid")]
     Foreign,
-    /// Whoever made it made it wrong.
+    /// A page is corrupt.
     #[error("the snapshot is damaged at page {page}: {what}")]
     Page {
-        /// Which page.
+        /// The page number.
         page: u64,
-        /// What is wrong with it.
+        /// A description of the corruption.
         what: &'static str,
     },
-    /// It is another database.
+    /// A required bucket is missing, so this is not an etcd database.
     #[error("the snapshot has no bucket {0}")]
     NoBucket(&'static str),
 }
 
-/// Bytes of the database in a file, and whether there is a hash behind it: pages are of a multiple of 512 bytes.
+/// Returns the database's size and whether a hash follows it. Relies on page sizes being multiples of 512
+/// bytes.
 fn measure(file: &mut (impl Read + Seek)) -> io::Result<(u64, bool)> {
     let bytes = file.seek(SeekFrom::End(0))?;
     file.rewind()?;
     Ok(if bytes % 512 == HASH_BYTES { (bytes - HASH_BYTES, true) } else { (bytes, false) })
 }
 
-/// Bytes of the database in a file that nobody checks.
-pub(crate) fn trust(mut file: impl Read + Seek) -> Result<u64, FileError> {
+/// Returns the database's size without checking the hash.
+pub(crate) fn unverified_size(mut file: impl Read + Seek) -> Result<u64, FileError> {
     Ok(measure(&mut file)?.0)
 }
 
-/// Checks the whole file by its hash; returns the bytes of the database in it.
+/// Verifies the file's hash and returns the database's size.
 pub(crate) fn verify(mut file: impl Read + Seek) -> Result<u64, FileError> {
     let (database_bytes, has_hash) = measure(&mut file)?;
     if !has_hash {
         return Err(FileError::NoHash);
     }
-    let (mut hash, mut block, mut left) = (Sha256::new(), vec![0; 1 << 20], database_bytes);
-    while left > 0 {
-        let now = usize::try_from(left).unwrap_or(usize::MAX).min(block.len());
-        file.read_exact(&mut block[..now])?;
-        hash.update(&block[..now]);
-        left -= now as u64;
+    let mut hash = Sha256::new();
+    let mut block = vec![0; 1 << 20];
+    let mut remaining = database_bytes;
+    while remaining > 0 {
+        let length = usize::try_from(remaining).unwrap_or(usize::MAX).min(block.len());
+        file.read_exact(&mut block[..length])?;
+        hash.update(&block[..length]);
+        remaining -= length as u64;
     }
-    let mut said = [0; 32];
-    file.read_exact(&mut said)?;
-    if hash.finalize()[..] == said { Ok(database_bytes) } else { Err(FileError::Hash) }
+    let mut stored_hash = [0; 32];
+    file.read_exact(&mut stored_hash)?;
+    if hash.finalize()[..] == stored_hash { Ok(database_bytes) } else { Err(FileError::Hash) }
 }
 
-/// What a snapshot holds, in the numbers of `etcdctl snapshot status`.
+/// The figures that `etcdctl snapshot status` reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Summary {
-    /// How far the store was.
+    /// The store's revision when the snapshot was taken.
     pub(crate) revision: u64,
-    /// Rows of all buckets: also what is not a key, and what of the history of keys is retained.
+    /// Number of rows in all buckets, including metadata and retained history.
     pub(crate) total_keys: u64,
-    /// Bytes of the file.
+    /// The file size.
     pub(crate) bytes: u64,
 }
 
-/// Checks a whole file, and says what is in it.
+/// Verifies a file and summarizes its contents.
 pub(crate) fn summarize(mut file: impl Read + Seek) -> Result<Summary, FileError> {
     let database_bytes = verify(&mut file)?;
     let mut database = Reader::open(file, database_bytes)?;

@@ -1,12 +1,12 @@
-//! Tokens: who holds one has shown a password not long ago.
+//! Auth tokens, issued after password authentication.
 //!
-//! A token is the user's name, the time, and a seal over both, under a key that all nodes have in the store, so any node
-//! takes any node's tokens. It is good for a while from then on, and at each node for as long after every use there. A
-//! new password or a deleted user makes tokens worthless at once; the key is replaced now and then, and they become
-//! worthless with the one that replaces that.
+//! A token holds the user name, the issue time and an HMAC over them. The key is in the replicated store, so
+//! every node accepts every token. A token is valid for its TTL after being issued, and on each node for the
+//! same TTL after each use there. Changing the password or deleting the user invalidates it immediately. The
+//! key is rotated periodically, and the second rotation also invalidates the token.
 //!
-//! Tokens travel in headers, which hold visible ASCII alone: of any other name, the token has the bytes in hexadecimal
-//! digits, and says so behind its time.
+//! Headers allow only visible ASCII, so other user names are hex-encoded, which is marked by a suffix on the
+//! timestamp.
 
 mod uses;
 
@@ -27,74 +27,78 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use self::uses::{Nonce, Uses};
 use crate::api::Api;
 
-/// Random bytes of a key.
+/// Length of a signing key.
 const KEY_BYTES: usize = 32;
-/// How often a leader replaces the key. A token lives at most once to twice as long, however often it is used.
-const KEY_EVERY: Duration = Duration::from_secs(12 * 60 * 60);
-/// How long a leader waits before it tries again.
-const PAUSE: Duration = Duration::from_secs(1);
+/// A token stays valid for at most one to two of these intervals, however often it is used.
+const KEY_ROTATION_INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A new key.
+/// Generates a random signing key.
 pub(crate) fn new_key() -> Bytes {
     Bytes::copy_from_slice(&rand::random::<[u8; KEY_BYTES]>())
 }
 
-/// Behind the time of a token whose name is in hexadecimal digits.
-const IN_HEX: &str = "x";
+/// Suffix of the timestamp in a token with a hex-encoded user name.
+const HEX_NAME_SUFFIX: &str = "x";
 
-/// A token, taken apart.
+/// A parsed token.
 struct Token<'t> {
     nonce: &'t str,
-    /// When it was given out, by the clock of the node that did.
+    /// The issue time, by the issuing node's clock.
     issued_ms: &'t str,
-    seal: &'t str,
+    signature: &'t str,
     user: Cow<'t, str>,
 }
 
 impl<'t> Token<'t> {
-    fn read(token: &'t str) -> Option<Self> {
+    fn parse(token: &'t str) -> Option<Self> {
         let mut parts = token.splitn(4, '.');
         let mut part = || parts.next();
-        let (nonce, time, seal, name) = (part()?, part()?, part()?, part()?);
-        let (issued_ms, user) = match time.strip_suffix(IN_HEX) {
+        let nonce = part()?;
+        let time = part()?;
+        let signature = part()?;
+        let name = part()?;
+        let (issued_ms, user) = match time.strip_suffix(HEX_NAME_SUFFIX) {
             Some(time) => (time, String::from_utf8(unhex(name)?).ok()?.into()),
             None => (time, name.into()),
         };
-        Some(Self { nonce, issued_ms, seal, user })
+        Some(Self { nonce, issued_ms, signature, user })
     }
 
-    fn write(&self) -> String {
-        let Self { nonce, issued_ms, seal, user } = self;
-        // Some servers leave out spaces at the end.
+    fn encode(&self) -> String {
+        let Self { nonce, issued_ms, signature, user } = self;
+        // Some servers strip trailing spaces from headers.
         match user.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && !user.ends_with(' ') {
-            true => format!("{nonce}.{issued_ms}.{seal}.{user}"),
-            false => format!("{nonce}.{issued_ms}{IN_HEX}.{seal}.{}", hex(user.as_bytes())),
+            true => format!("{nonce}.{issued_ms}.{signature}.{user}"),
+            false => format!("{nonce}.{issued_ms}{HEX_NAME_SUFFIX}.{signature}.{}", hex(user.as_bytes())),
         }
     }
 
-    /// What is sealed: another password, or another user of the name, and it is something else.
+    /// The signed data. It includes the password hash, so changing the password or recreating the user
+    /// invalidates the token.
     fn message(&self, auth: &Auth) -> Option<Vec<u8>> {
         let password = auth.password_hash(&self.user)?;
         Some([self.nonce, "\0", self.issued_ms, "\0", &self.user, "\0", password].concat().into_bytes())
     }
 
-    fn is_sealed(&self, auth: &Auth) -> bool {
-        let Some((seal, message)) = unhex(self.seal).zip(self.message(auth)) else { return false };
-        let is_good =
-            |key: &Bytes| hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, key), &message, &seal).is_ok();
-        auth.token_keys().iter().any(is_good)
+    fn has_valid_signature(&self, auth: &Auth) -> bool {
+        let Some((signature, message)) = unhex(self.signature).zip(self.message(auth)) else { return false };
+        let verifies =
+            |key: &Bytes| hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, key), &message, &signature).is_ok();
+        auth.token_keys().iter().any(verifies)
     }
 }
 
-/// A token for a user who has shown the password; `None`: nobody has to show one.
+/// Issues a token for an authenticated user. Returns `None` if there is no signing key or password hash.
 pub(crate) fn issue(auth: &Auth, user: &str) -> Option<String> {
-    let (nonce, issued_ms) = (hex(&rand::random::<Nonce>()), wall_clock().as_millis().to_string());
-    let token = Token { nonce: &nonce, issued_ms: &issued_ms, seal: "", user: user.into() };
-    let seal = hex(seal(auth.token_keys().first()?, &token.message(auth)?).as_ref());
-    Some(Token { seal: &seal, ..token }.write())
+    let nonce = hex(&rand::random::<Nonce>());
+    let issued_ms = wall_clock().as_millis().to_string();
+    let token = Token { nonce: &nonce, issued_ms: &issued_ms, signature: "", user: user.into() };
+    let signature = hex(sign(auth.token_keys().first()?, &token.message(auth)?).as_ref());
+    Some(Token { signature: &signature, ..token }.encode())
 }
 
-/// How long tokens are good at this node.
+/// Validates tokens and tracks their expiry on this node.
 #[derive(Debug)]
 pub(crate) struct Tokens {
     lifetime: Duration,
@@ -103,16 +107,16 @@ pub(crate) struct Tokens {
 }
 
 impl Tokens {
-    /// Tokens that live so long, and as long again after every use.
+    /// Tokens expire `lifetime` after being issued or last used.
     pub(crate) fn new(lifetime: Duration) -> Self {
         Self { lifetime, start: Instant::now(), uses: Mutex::default() }
     }
 
-    /// Whose token it is, which has been used herewith; `None`: nobody's, or it is too old.
-    pub(crate) fn user_of(&self, auth: &Auth, token: &str) -> Option<String> {
-        let token = Token::read(token).filter(|token| token.is_sealed(auth))?;
+    /// Returns the token's user and extends its lifetime. Returns `None` if it is invalid or expired.
+    pub(crate) fn validate(&self, auth: &Auth, token: &str) -> Option<String> {
+        let token = Token::parse(token).filter(|token| token.has_valid_signature(auth))?;
         let nonce = Nonce::try_from(unhex(token.nonce)?).ok()?;
-        // By a clock that is ahead of this one's, it was given out just now.
+        // If the issuer's clock is ahead, the age is zero.
         let age = wall_clock().saturating_sub(Duration::from_millis(token.issued_ms.parse().ok()?));
         let mut uses = self.uses.lock().unwrap_or_else(PoisonError::into_inner);
         uses.extend(nonce, age, self.lifetime, self.start.elapsed()).then(|| token.user.into_owned())
@@ -123,7 +127,7 @@ fn wall_clock() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-fn seal(key: &[u8], message: &[u8]) -> hmac::Tag {
+fn sign(key: &[u8], message: &[u8]) -> hmac::Tag {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), message)
 }
 
@@ -139,40 +143,40 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
     digits.chunks(2).map(|pair| Some(pair.first()? << 4 | pair.get(1)?)).collect()
 }
 
-/// Replaces the key of tokens now and then, while this node leads, for as long as it is polled.
-pub(crate) async fn replace_keys(api: Api) {
-    let mut tick = interval(KEY_EVERY);
+/// Rotates the signing key periodically while this node is the leader.
+pub(crate) async fn rotate_keys(api: Api) {
+    let mut tick = interval(KEY_ROTATION_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // The first one is at once.
+    // The first tick completes immediately.
     tick.tick().await;
     loop {
         tokio::select! {
             _ = tick.tick() => {}
-            () = no_key(&api) => {}
+            () = wait_for_missing_key(&api) => {}
         }
-        if !api.leads() || !api.auth().is_ok_and(|auth| auth.enabled()) {
+        if !api.is_leader() || !api.auth().is_ok_and(|auth| auth.enabled()) {
             continue;
         }
         let key = Request::TokenKey(TokenKey { token_key: new_key() });
         if let Err(status) = api.propose(Caller::default(), key).await {
             tracing::warn!(%status, "could not rotate the token key; retrying");
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
-/// Ends when this node leads a store that checks users and has no key for their tokens: one that was restored, since a
-/// snapshot has none.
-async fn no_key(api: &Api) {
+/// Resolves when this node is the leader and authentication is enabled without a signing key. This happens
+/// after a restore, because snapshots omit the keys.
+async fn wait_for_missing_key(api: &Api) {
     let mut leadership = api.leadership.clone();
-    while !api.leads() || !api.auth().is_ok_and(|auth| auth.enabled() && auth.token_keys().is_empty()) {
+    while !api.is_leader() || !api.auth().is_ok_and(|auth| auth.enabled() && auth.token_keys().is_empty()) {
         if leadership.changed().await.is_err() {
             return std::future::pending().await;
         }
     }
 }
 
-/// The hash in what etcd's clients call a hashed password: bcrypt's, in base64.
+/// Decodes the `hashed_password` field of etcd's API: a base64-encoded bcrypt hash.
 pub(crate) fn decode_hash(hashed: &str) -> Option<String> {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
     let hash = String::from_utf8(STANDARD.decode(hashed).ok()?).ok()?;
@@ -184,25 +188,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hex_reads_back_and_nothing_else_does() {
+    fn hex_round_trips_and_rejects_invalid_input() {
         assert_eq!(unhex(&hex(&[0, 15, 255])), Some(vec![0, 15, 255]));
         assert_eq!((unhex("abc"), unhex("xy")), (None, None));
     }
 
     #[test]
-    fn token_of_any_name_is_visible_ascii_and_reads_back() {
+    fn token_is_visible_ascii_and_round_trips_for_any_name() {
         for user in ["alice", "a.b c", "6a", "jürgen", "名前", "tab\t", "space "] {
-            let token = Token { nonce: "00", issued_ms: "17", seal: "ff", user: user.into() }.write();
+            let token = Token { nonce: "00", issued_ms: "17", signature: "ff", user: user.into() }.encode();
             assert!(token.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_control()), "{token:?}");
             assert_eq!(token.trim(), token);
-            let read = Token::read(&token).unwrap();
-            assert_eq!((read.nonce, read.issued_ms, read.seal, &*read.user), ("00", "17", "ff", user));
+            let parsed = Token::parse(&token).unwrap();
+            assert_eq!(
+                (parsed.nonce, parsed.issued_ms, parsed.signature, &*parsed.user),
+                ("00", "17", "ff", user)
+            );
         }
-        assert!(Token::read("00.17x.ff.zz").is_none() && Token::read("00.17x.ff.fffe").is_none());
+        assert!(Token::parse("00.17x.ff.zz").is_none() && Token::parse("00.17x.ff.fffe").is_none());
     }
 
     #[test]
-    fn hash_of_bcrypt_is_taken_and_nothing_else() {
+    fn decode_hash_accepts_only_bcrypt() {
         assert_eq!(decode_hash("JDJhJDEw"), Some("$2a$10".to_owned()));
         assert_eq!((decode_hash("c2VjcmV0"), decode_hash("?")), (None, None));
     }

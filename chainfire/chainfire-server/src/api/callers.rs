@@ -7,29 +7,28 @@ use tonic::{
     metadata::{Ascii, MetadataValue},
 };
 
-use super::{Api, From, leader::requires_leader};
+use super::{Api, Origin, leader::requires_leader};
 use crate::status;
 
-/// The metadata by which clients say who they are, and what etcd's gateway makes of that.
+/// The metadata keys for the auth token. etcd clients use the first, etcd's gateway the second.
 const TOKEN: &str = "token";
 const AUTHORIZATION: &str = "authorization";
-/// What the cloud's own tokens begin with there. They are none of etcd's, and say nothing here.
+/// Prefix of PhotonCloud's own tokens in `authorization`. They are not etcd tokens and are ignored here.
 const BEARER: &[u8] = b"bearer ";
 
-/// Who opened a stream. What they may do is asked anew whenever it matters, as users and roles change meanwhile.
+/// The user who opened a stream. Permissions are rechecked on use, because users and roles can change while
+/// the stream is open.
 #[derive(Debug, Clone)]
-pub(crate) struct Opener {
-    /// Empty: they have not said.
+pub(crate) struct StreamCaller {
+    /// Empty if the client is anonymous.
     user: String,
-    /// The hash of the password that their token stands for. With another one, it is worth nothing.
+    /// The password hash that the token was issued for. A password change invalidates the token.
     password_hash: Option<String>,
 }
 
-impl Opener {
-    /// The same caller as of now.
-    ///
-    /// # Errors
-    /// When they have to show a password, for the first time or again.
+impl StreamCaller {
+    /// Returns the caller at the current auth revision. Fails if the client must authenticate, for the first
+    /// time or again.
     pub(crate) fn caller(&self, auth: &Auth) -> Result<Caller, Refusal> {
         let Self { user, password_hash } = self;
         if !auth.enabled() {
@@ -46,16 +45,16 @@ impl Opener {
 }
 
 impl Api {
-    /// On whose behalf a request is.
+    /// Authenticates a request.
     pub(crate) fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         self.quarantine.check().map_err(|error| status::quarantined(&error))?;
         if self.hosted.group.was_removed() {
             return Err(status::removed());
         }
-        if self.from == From::Peers {
+        if self.origin == Origin::Peers {
             return Ok(Caller::default());
         }
-        if requires_leader(request) && !*self.is_led.borrow() {
+        if requires_leader(request) && !*self.has_leader.borrow() {
             return Err(status::refused(refusal::NO_LEADER));
         }
         let auth = self.auth()?;
@@ -64,29 +63,33 @@ impl Api {
         }
         let user = match token(request) {
             Some(token) => {
-                let user = token.to_str().ok().and_then(|token| self.tokens.user_of(&auth, token));
+                let user = token.to_str().ok().and_then(|token| self.tokens.validate(&auth, token));
                 user.ok_or(refusal::INVALID_AUTH_TOKEN)
             }
-            None => certified(request).ok_or(refusal::USER_EMPTY),
+            None => certificate_user(request).ok_or(refusal::USER_EMPTY),
         };
         Ok(Caller { user: user.map_err(status::refused)?, auth_revision: auth.revision() })
     }
 
-    /// On whose behalf a stream is, for as long as it is open.
-    pub(crate) fn opener<T>(&self, request: &Request<T>) -> Result<Opener, Status> {
-        let (caller, auth) = (self.caller(request)?, self.auth()?);
+    /// Authenticates the request that opens a stream.
+    pub(crate) fn stream_caller<T>(&self, request: &Request<T>) -> Result<StreamCaller, Status> {
+        let caller = self.caller(request)?;
+        let auth = self.auth()?;
         if caller.user.is_empty() {
-            // Nobody asks yet; somebody may, before the stream ends.
-            return Ok(Opener { user: certified(request).unwrap_or_default(), password_hash: None });
+            // Authentication is disabled, but may be enabled while the stream is open.
+            return Ok(StreamCaller {
+                user: certificate_user(request).unwrap_or_default(),
+                password_hash: None,
+            });
         }
         let password_hash = token(request).and_then(|_| auth.password_hash(&caller.user)).map(str::to_owned);
-        Ok(Opener { user: caller.user, password_hash })
+        Ok(StreamCaller { user: caller.user, password_hash })
     }
 
-    /// Lets in who may change the cluster.
-    pub(crate) fn administrator<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    /// Authenticates a request and requires administrator rights.
+    pub(crate) fn require_admin<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = self.caller(request)?;
-        if self.from == From::Clients {
+        if self.origin == Origin::Clients {
             self.auth()?.may_administer(&caller).map_err(status::refused)?;
         }
         Ok(caller)
@@ -95,14 +98,14 @@ impl Api {
 
 fn token<T>(request: &Request<T>) -> Option<&MetadataValue<Ascii>> {
     let metadata = request.metadata();
-    let is_etcds = |value: &&MetadataValue<Ascii>| {
+    let is_etcd_token = |value: &&MetadataValue<Ascii>| {
         let scheme = value.as_encoded_bytes().get(..BEARER.len());
         !scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(BEARER))
     };
-    metadata.get(TOKEN).or_else(|| metadata.get(AUTHORIZATION).filter(is_etcds))
+    metadata.get(TOKEN).or_else(|| metadata.get(AUTHORIZATION).filter(is_etcd_token))
 }
 
-fn certified<T>(request: &Request<T>) -> Option<String> {
+fn certificate_user<T>(request: &Request<T>) -> Option<String> {
     common_name(request).filter(|name| !name.is_empty()).map(str::to_owned)
 }
 
@@ -110,20 +113,21 @@ fn certified<T>(request: &Request<T>) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn with(name: &'static str, value: &str) -> Request<()> {
+    fn request_with_metadata(name: &'static str, value: &str) -> Request<()> {
         let mut request = Request::new(());
         request.metadata_mut().insert(name, value.parse().unwrap());
         request
     }
 
     #[test]
-    fn token_is_found_where_etcd_looks_for_it_and_the_clouds_own_is_none() {
-        let found = |request: &Request<()>| token(request).map(|token| token.to_str().unwrap().to_owned());
-        assert_eq!(found(&with("token", "a b")), Some("a b".to_owned()));
-        assert_eq!(found(&with("authorization", "a b")), Some("a b".to_owned()));
-        assert_eq!(found(&with("authorization", "Bearer b")), None);
-        let mut both = with("authorization", "a");
+    fn token_lookup_matches_etcd_and_ignores_bearer_tokens() {
+        let extract_token =
+            |request: &Request<()>| token(request).map(|token| token.to_str().unwrap().to_owned());
+        assert_eq!(extract_token(&request_with_metadata("token", "a b")), Some("a b".to_owned()));
+        assert_eq!(extract_token(&request_with_metadata("authorization", "a b")), Some("a b".to_owned()));
+        assert_eq!(extract_token(&request_with_metadata("authorization", "Bearer b")), None);
+        let mut both = request_with_metadata("authorization", "a");
         both.metadata_mut().insert("token", "b".parse().unwrap());
-        assert_eq!(found(&both), Some("b".to_owned()));
+        assert_eq!(extract_token(&both), Some("b".to_owned()));
     }
 }

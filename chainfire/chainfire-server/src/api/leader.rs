@@ -9,81 +9,88 @@ use tokio::{
 };
 use tonic::{Request, Status, transport::Channel};
 
-use super::{Api, From};
+use super::{Api, Origin};
 use crate::status;
 
-/// How they say so.
+/// The metadata key with which a client requires a leader.
 const REQUIRE_LEADER: &str = "hasleader";
-/// Streams end when there has been no leader for this long: to open them anew costs more than an election.
-const TIMEOUT: Duration = Duration::from_secs(3);
+/// Streams are closed after this long without a leader. Reopening them costs more than waiting for an
+/// election.
+const NO_LEADER_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
-/// How long a leader is looked for that does what was asked; as etcd's.
-const LEADERS_TIMEOUT: Duration = Duration::from_secs(7);
-/// Before one is asked again that did not.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Total timeout for a leader-only request. Matches etcd.
+const LEADER_REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 impl Api {
-    /// Has the node that leads do what does no harm if it is done again; `None`: it is this one. A leader that is stopped or
-    /// cut off never answers, so whoever leads next is asked at once.
-    pub(crate) async fn by_leader<T, F>(&self, ask: impl Fn(Option<Channel>) -> F) -> Result<T, Status>
+    /// Runs an idempotent request on the leader. `send` receives `None` if this node is the leader. A paused
+    /// or partitioned leader never responds, so the request is resent as soon as leadership changes.
+    pub(crate) async fn call_leader<T, F>(&self, send: impl Fn(Option<Channel>) -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
-        if self.from == From::Peers {
-            return ask(self.leader()?).await;
+        if self.origin == Origin::Peers {
+            return send(self.leader()?).await;
         }
-        let (mut leadership, deadline) = (self.leadership.clone(), Instant::now() + LEADERS_TIMEOUT);
+        let mut leadership = self.leadership.clone();
+        let deadline = Instant::now() + LEADER_REQUEST_TIMEOUT;
         loop {
             leadership.mark_unchanged();
-            let asked = timeout_at(deadline, async { ask(self.leader()?).await });
-            let answer = tokio::select! {
-                answer = asked => answer.map_err(|_late| status::refused(refusal::TIMEOUT))?,
+            let attempt = timeout_at(deadline, async { send(self.leader()?).await });
+            let result = tokio::select! {
+                result = attempt => result.map_err(|_elapsed| status::refused(refusal::TIMEOUT))?,
                 Ok(()) = leadership.changed() => continue,
             };
-            match answer {
-                Err(status) if Instant::now() + PAUSE < deadline => {
+            match result {
+                Err(status) if Instant::now() + RETRY_DELAY < deadline => {
                     tracing::debug!(%status, "the leader has not done it; it is asked again");
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }
 }
 
-/// The leader that a stream needs, if its client has said so.
+/// Detects loss of the leader for a stream whose client requires one.
 #[derive(Debug)]
-pub(crate) struct NeededLeader {
-    /// `None`: it needs none.
-    is_led: Option<watch::Receiver<bool>>,
-    /// Since when nobody has led.
-    gone: Option<Instant>,
+pub(crate) struct LeaderRequirement {
+    /// `None` if the client does not require a leader.
+    has_leader: Option<watch::Receiver<bool>>,
+    leaderless_since: Option<Instant>,
 }
 
-impl NeededLeader {
-    /// What this request says.
+impl LeaderRequirement {
     pub(crate) fn new<T>(api: &Api, request: &Request<T>) -> Self {
-        let is_led = requires_leader(request).then(|| api.is_led.subscribe());
-        Self { is_led, gone: None }
+        let has_leader = requires_leader(request).then(|| api.has_leader.subscribe());
+        Self { has_leader, leaderless_since: None }
     }
 
-    /// Returns once nobody has led for a while, however often that is asked; never where it does not matter.
-    pub(crate) async fn lost(&mut self) -> Status {
-        let Some(is_led) = &mut self.is_led else { return std::future::pending().await };
+    /// Resolves once there has been no leader for the grace period. Cancel-safe. Never resolves if no leader
+    /// is required.
+    pub(crate) async fn leader_lost(&mut self) -> Status {
+        let Some(has_leader) = &mut self.has_leader else { return std::future::pending().await };
         loop {
-            if *is_led.borrow() {
-                self.gone = None;
+            if *has_leader.borrow() {
+                self.leaderless_since = None;
             }
-            let is_over = is_led.wait_for(|is_led| !is_led).await.is_err();
-            let gone = *self.gone.get_or_insert_with(Instant::now);
-            if is_over || timeout_at(gone + TIMEOUT, is_led.wait_for(|is_led| *is_led)).await.is_err() {
+            let is_closed = has_leader.wait_for(|has_leader| !has_leader).await.is_err();
+            let leaderless_since = *self.leaderless_since.get_or_insert_with(Instant::now);
+            if is_closed
+                || timeout_at(
+                    leaderless_since + NO_LEADER_GRACE_PERIOD,
+                    has_leader.wait_for(|has_leader| *has_leader),
+                )
+                .await
+                .is_err()
+            {
                 return status::refused(refusal::NO_LEADER);
             }
         }
     }
 }
 
-/// Whether a client would rather be refused than be answered by a node that knows no leader.
+/// Whether the client asked to be rejected by a node that has no leader.
 pub(super) fn requires_leader<T>(request: &Request<T>) -> bool {
     request.metadata().get(REQUIRE_LEADER).is_some_and(|value| value == "true")
 }
@@ -95,23 +102,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn leader_is_lost_after_a_while_although_the_wait_is_interrupted_again_and_again() {
-        let (is_led, known) = watch::channel(true);
-        let mut needed = NeededLeader { is_led: Some(known), gone: None };
-        let mut waits = async |steps: u32| {
+    async fn leader_loss_timer_survives_cancellation() {
+        let (has_leader, receiver) = watch::channel(true);
+        let mut requirement = LeaderRequirement { has_leader: Some(receiver), leaderless_since: None };
+        let mut stays_pending = async |steps: u32| {
             for _ in 0..steps {
-                if timeout(Duration::from_millis(100), needed.lost()).await.is_ok() {
+                if timeout(Duration::from_millis(100), requirement.leader_lost()).await.is_ok() {
                     return false;
                 }
             }
             true
         };
-        assert!(waits(50).await);
-        is_led.send_replace(false);
-        assert!(waits(29).await);
-        is_led.send_replace(true);
-        assert!(waits(50).await);
-        is_led.send_replace(false);
-        assert!(!waits(32).await);
+        assert!(stays_pending(50).await);
+        has_leader.send_replace(false);
+        assert!(stays_pending(29).await);
+        has_leader.send_replace(true);
+        assert!(stays_pending(50).await);
+        has_leader.send_replace(false);
+        assert!(!stays_pending(32).await);
     }
 }

@@ -1,8 +1,8 @@
-//! The revision at which a restored store continues.
+//! Bumps the revision of a store that was restored from a backup.
 //!
-//! Clients may know revisions that came after the backup and are undone. So the first change makes a later one than any of
-//! those, and the log says which before it has that change: nothing here is proposed before the leap is. All nodes of a new
-//! cluster are made of the same file, without a clock, so the file cannot say it.
+//! Clients may have seen revisions written after the backup, so the first change must get a higher one. The
+//! bump (a `Leap` command) is committed before any other proposal. It cannot be part of the restore, because
+//! every node must build identical state from the same file, without a clock.
 
 use std::time::SystemTime;
 
@@ -12,18 +12,20 @@ use tonic::Status;
 use super::Api;
 use crate::status;
 
-/// A store goes on at as many revisions as there have been since 1970 at this rate. So whoever restores the same backup once
-/// more leaves out what the first restored store has made, unless it made more than that.
+/// The new revision is the Unix time multiplied by this rate. A second restore of the same backup therefore
+/// skips the revisions of the first restored store, unless that store wrote faster than this.
 const REVISIONS_PER_S: u64 = 100;
 
 impl Api {
-    /// Says where the store goes on, if nothing has changed since it was made of a backup.
-    pub(super) async fn leap(&self) -> Result<(), Status> {
-        if !self.store.has_to_leap().map_err(status::unreadable)? {
+    /// Proposes the revision bump if the store is unchanged since it was restored.
+    pub(super) async fn bump_revision_if_restored(&self) -> Result<(), Status> {
+        if !self.store.needs_revision_bump().map_err(status::unreadable)? {
             return Ok(());
         }
-        let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-        let goes_on_at = i64::try_from(since_1970.saturating_mul(REVISIONS_PER_S)).unwrap_or_default();
-        self.log(Caller::default(), Proposal::Leap(Leap { goes_on_at })).await.map(drop)
+        let unix_time_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        let next_revision = i64::try_from(unix_time_s.saturating_mul(REVISIONS_PER_S)).unwrap_or_default();
+        self.append_to_log(Caller::default(), Proposal::Leap(Leap { goes_on_at: next_revision }))
+            .await
+            .map(drop)
     }
 }

@@ -7,46 +7,46 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::StorageConfig;
 
-/// Less is no history.
+/// Minimum retention period.
 const TIME_MIN: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// By what the leader forgets history.
+/// How the leader selects history to compact.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CompactionMode {
-    /// By its age.
+    /// Retain history for a period of time.
     #[default]
     Periodic,
-    /// By the number of revisions.
+    /// Retain a number of revisions.
     Revision,
 }
 
-/// What of history stays.
+/// How much history is retained.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Retention {
-    /// All of it, until somebody compacts it.
+    /// Everything, until a client compacts.
     #[default]
     All,
-    /// What is not older than this.
+    /// Revisions no older than this.
     Time(Duration),
-    /// So many revisions.
+    /// This number of the latest revisions.
     Revisions(u64),
 }
 
 impl Retention {
-    /// `None`: the text says nothing in this mode.
+    /// Returns `None` if `text` is invalid for `mode`.
     fn parse(mode: CompactionMode, text: &str) -> Option<Self> {
         let number = text.parse::<u64>().ok();
         match (mode, number) {
             (_, Some(0)) => Some(Self::All),
             (CompactionMode::Revision, number) => number.map(Self::Revisions),
-            // As etcd has it, a bare number is one of hours.
+            // As in etcd, a bare number means hours.
             (CompactionMode::Periodic, Some(hours)) => {
                 let time = u32::try_from(hours).ok().and_then(|hours| HOUR.checked_mul(hours));
                 time.map(Self::Time)
             }
-            (CompactionMode::Periodic, None) => match duration(text)? {
+            (CompactionMode::Periodic, None) => match parse_go_duration(text)? {
                 Duration::ZERO => Some(Self::All),
                 time => (time >= TIME_MIN).then_some(Self::Time(time)),
             },
@@ -55,7 +55,6 @@ impl Retention {
 }
 
 impl StorageConfig {
-    /// What of history stays.
     pub(crate) fn retention(&self) -> Retention {
         Retention::parse(self.auto_compaction_mode, &self.auto_compaction_retention).unwrap_or_default()
     }
@@ -73,28 +72,29 @@ impl StorageConfig {
     }
 }
 
-/// Reads what may be written with or without quotes.
-pub(super) fn text<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+/// Deserializes a number or a string as a string.
+pub(super) fn text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Written {
+    enum NumberOrText {
         Number(i64),
         Text(String),
     }
-    Ok(match Written::deserialize(from)? {
-        Written::Number(number) => number.to_string(),
-        Written::Text(text) => text,
+    Ok(match NumberOrText::deserialize(deserializer)? {
+        NumberOrText::Number(number) => number.to_string(),
+        NumberOrText::Text(text) => text,
     })
 }
 
-/// A time as Go writes it: numbers with units, one behind the other.
-fn duration(text: &str) -> Option<Duration> {
-    let (mut rest, mut sum) = (text, Duration::ZERO);
+/// Parses a duration in Go's format, such as `1h30m`.
+fn parse_go_duration(text: &str) -> Option<Duration> {
+    let mut rest = text;
+    let mut sum = Duration::ZERO;
     loop {
-        let unit = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
-        let (number, behind) = rest.split_at(unit);
-        let end = behind.find(|letter: char| letter.is_ascii_digit() || letter == '.');
-        let (unit, next) = behind.split_at(end.unwrap_or(behind.len()));
+        let unit_start = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
+        let (number, tail) = rest.split_at(unit_start);
+        let end = tail.find(|letter: char| letter.is_ascii_digit() || letter == '.');
+        let (unit, next) = tail.split_at(end.unwrap_or(tail.len()));
         let seconds = match unit {
             "ns" => 1e-9,
             "us" | "µs" | "μs" => 1e-6,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn values_mean_what_they_mean_to_etcd() {
+    fn retention_parses_like_etcd() {
         let time = |text| retention(CompactionMode::Periodic, text);
         for (text, seconds) in
             [("1", 3_600), ("24", 86_400), ("10s", 10), ("1h30m", 5_400), ("1.5h", 5_400), ("90000ms", 90)]
@@ -141,13 +141,13 @@ mod tests {
     }
 
     #[test]
-    fn retention_may_be_written_as_a_number_and_a_wrong_one_is_refused_with_what_would_do() {
+    fn retention_accepts_number_and_explains_invalid_value() {
         let config = |json| serde_json::from_str::<StorageConfig>(json).unwrap();
         let two_hours = config(r#"{"auto_compaction_retention": 2}"#);
         assert_eq!(two_hours.retention(), Retention::Time(2 * HOUR));
         two_hours.check_retention().unwrap();
-        let wrong = config(r#"{"auto_compaction_mode": "revision", "auto_compaction_retention": "1h"}"#);
-        let error = wrong.check_retention().unwrap_err().to_string();
+        let invalid = config(r#"{"auto_compaction_mode": "revision", "auto_compaction_retention": "1h"}"#);
+        let error = invalid.check_retention().unwrap_err().to_string();
         assert!(error.contains("storage.auto_compaction_retention") && error.contains("10000"), "{error}");
     }
 }

@@ -2,10 +2,10 @@
 
 use prometheus_client::{metrics::counter::Counter, registry::Registry};
 
-/// What the failure detector of this node has done, over all terms in which it led.
+/// Failure detector counters, accumulated over all terms in which this node was the leader.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metrics {
-    pub(super) questions: Counter,
+    pub(super) probes: Counter,
     pub(super) verdicts: Counter,
     pub(super) withheld: Counter,
 }
@@ -18,13 +18,13 @@ impl Metrics {
         };
         counter(
             "questions",
-            "Questions to nodes that gossip says have failed or that are down",
-            &self.questions,
+            "Probes of nodes that gossip reports as failed or that are marked down",
+            &self.probes,
         );
-        counter("verdicts", "Verdicts committed, those that lift one included", &self.verdicts);
+        counter("verdicts", "Verdicts committed, including those that clear a failure", &self.verdicts);
         counter(
             "withheld",
-            "Times that a node was kept in the registry for its services' sake",
+            "Verdicts withheld because a service's ejection budget was exhausted",
             &self.withheld,
         );
     }

@@ -1,4 +1,5 @@
-//! The registry as a judge sees it: what is registered on whom, and who is down already.
+//! The failure detector's view of the registry: which services run on which nodes, and which nodes are marked
+//! down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,32 +8,32 @@ use chainfire_gossip::{Census, NodeId};
 use chainfire_proto::{KeyRange, etcdserverpb::RangeRequest};
 use chainfire_store::{Store, StoreError, internal::Caller};
 
-use crate::gossip::id_of;
+use crate::gossip::node_id_for_name;
 
-/// Records read at once.
+/// Number of records per page.
 const PAGE_RECORDS: i64 = 1_000;
 
 /// Why the registry cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
-    /// The store does not answer.
+    /// The store read failed.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// This node does not lead any more, or cannot tell.
+    /// The read index failed: leadership was lost or cannot be confirmed.
     #[error(transparent)]
     Leadership(#[from] flaredb_raft::ReadError),
-    /// There is too much of it.
+    /// The registry has too many records.
     #[error(transparent)]
     Registry(#[from] chainfire_client::Error),
-    /// The process ends.
     #[error("the process ends")]
     Stopped,
 }
 
-/// Everything that this node's replica holds of the registry, of one revision.
+/// Reads the whole registry from the local replica at a single revision.
 pub(super) fn read(store: &Store, caller: &Caller) -> Result<Catalog, ReadError> {
     let mut catalog = Catalog::default();
-    let (mut range, mut revision) = (registry::everything(), store.revision());
+    let mut range = registry::everything();
+    let mut revision = store.revision();
     loop {
         let (key, range_end) = range.clone().into_request();
         let request = RangeRequest {
@@ -55,29 +56,29 @@ pub(super) fn read(store: &Store, caller: &Caller) -> Result<Catalog, ReadError>
 pub(super) fn census(catalog: &Catalog) -> Census {
     let mut census = Census::new();
     for instance in catalog.instances() {
-        census.entry(instance.service.clone()).or_default().insert(id_of(&instance.node));
+        census.entry(instance.service.clone()).or_default().insert(node_id_for_name(&instance.node));
     }
     census
 }
 
-/// The nodes on which there is a verdict.
+/// The nodes that are marked down.
 pub(super) fn down(catalog: &Catalog) -> BTreeSet<NodeId> {
-    catalog.verdicts().map(|verdict| id_of(&verdict.node)).collect()
+    catalog.verdicts().map(|verdict| node_id_for_name(&verdict.node)).collect()
 }
 
-/// The names of all nodes that anybody names.
+/// Maps IDs to names for all nodes in the registry or in gossip.
 pub(super) fn names<'a>(
     catalog: &'a Catalog,
-    told: impl Iterator<Item = (NodeId, &'a str)>,
+    gossip_names: impl Iterator<Item = (NodeId, &'a str)>,
 ) -> BTreeMap<NodeId, String> {
     let instances = catalog.instances().map(|instance| instance.node.as_str());
     let verdicts = catalog.verdicts().map(|verdict| verdict.node.as_str());
-    let registered = instances.chain(verdicts).map(|name| (id_of(name), name));
-    registered.chain(told).map(|(node, name)| (node, name.to_owned())).collect()
+    let registered = instances.chain(verdicts).map(|name| (node_id_for_name(name), name));
+    registered.chain(gossip_names).map(|(node, name)| (node, name.to_owned())).collect()
 }
 
-/// The nodes with a verdict from before a moment, whom neither the registry nor gossip names any more.
-pub(super) fn forgotten(catalog: &Catalog, before_ms: u64, members: &BTreeSet<&str>) -> Vec<String> {
+/// The nodes whose verdict is older than `before_ms` and that have neither instances nor a gossip entry.
+pub(super) fn orphaned_verdicts(catalog: &Catalog, before_ms: u64, members: &BTreeSet<&str>) -> Vec<String> {
     let registered: BTreeSet<&str> = catalog.instances().map(|instance| instance.node.as_str()).collect();
     let old = catalog.verdicts().filter(|verdict| verdict.since_ms < before_ms);
     let names = old.map(|verdict| verdict.node.as_str());
@@ -109,8 +110,8 @@ mod tests {
     }
 
     #[test]
-    fn service_is_where_its_instances_are_each_node_once() {
-        let nodes = |names: &[&str]| names.iter().map(|name| id_of(name)).collect::<BTreeSet<_>>();
+    fn census_counts_each_node_once_per_service() {
+        let nodes = |names: &[&str]| names.iter().map(|name| node_id_for_name(name)).collect::<BTreeSet<_>>();
         let census = census(&catalog());
         assert_eq!(census["a"], nodes(&["n1", "n2"]));
         assert_eq!(census["b"], nodes(&["n1"]));
@@ -118,16 +119,17 @@ mod tests {
     }
 
     #[test]
-    fn verdict_outlives_its_node_for_as_long_as_anybody_names_it() {
-        assert_eq!(forgotten(&catalog(), 20, &BTreeSet::from(["heard-of"])), ["gone"]);
+    fn only_old_verdicts_of_unknown_nodes_are_orphaned() {
+        assert_eq!(orphaned_verdicts(&catalog(), 20, &BTreeSet::from(["heard-of"])), ["gone"]);
     }
 
     #[test]
-    fn every_node_that_anybody_names_has_a_name() {
-        let (catalog, told) = (catalog(), [(id_of("new"), "new")]);
-        let names = names(&catalog, told.into_iter());
+    fn names_cover_registry_and_gossip() {
+        let catalog = catalog();
+        let gossip_names = [(node_id_for_name("new"), "new")];
+        let names = names(&catalog, gossip_names.into_iter());
         for name in ["n1", "n2", "gone", "new"] {
-            assert_eq!(names[&id_of(name)], name);
+            assert_eq!(names[&node_id_for_name(name)], name);
         }
     }
 }

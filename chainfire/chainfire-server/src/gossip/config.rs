@@ -1,4 +1,4 @@
-//! `[gossip]`: whether a node gossips, where, and what it says about itself.
+//! The `[gossip]` configuration section.
 
 use std::{
     fs,
@@ -12,29 +12,30 @@ use serde::{Deserialize, Serialize};
 
 use super::StartError;
 
-/// Where Linux keeps the machine's name.
+/// The file from which the host name is read.
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 
-/// Whether a node gossips, where, and what it says about itself.
+/// Gossip addresses, keys and advertised metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GossipConfig {
-    /// Address of gossip, the same port by UDP and TCP. Without it, a server does not gossip.
+    /// The UDP and TCP listen address. If unset, a server does not gossip.
     pub listen: Option<SocketAddr>,
-    /// Where the others send gossip; without it, `listen`.
+    /// The gossip address advertised to other nodes. Defaults to `listen`.
     pub advertise: Option<SocketAddr>,
-    /// Where the others reach this process's own port; without it, `server.listen`, at the advertised address. The
-    /// certificate must be good for this address: by it the leader asks whether a node that is said to be dead is so.
+    /// The advertised address of this process's gRPC port. Defaults to `server.listen`, with a wildcard IP
+    /// replaced by the gossip IP. The certificate must be valid for it, because the leader probes this
+    /// address to confirm a failure.
     pub endpoint: Option<SocketAddr>,
-    /// Gossip addresses of some other nodes, best of those that are always there; at most 16 are asked.
+    /// Gossip addresses of seed nodes, preferably stable ones. At most 16 are used.
     pub join: Vec<SocketAddr>,
-    /// The cluster's keys, as `chainfire gossip keys generate` makes them. The process writes the file when keys change.
+    /// The key file, created by `chainfire gossip keys generate`. The process rewrites it when keys change.
     pub key_file: PathBuf,
-    /// The node's name, other than every other's; empty: the machine's. Instances in the registry name it.
+    /// The node's unique name, which registry instances refer to. Defaults to the host name.
     pub name: String,
-    /// Where the machine stands.
+    /// The node's zone.
     pub zone: String,
-    /// What else runs on the machine, for whoever looks at the members.
+    /// Other services on the node, shown in the member list.
     pub services: Vec<String>,
 }
 
@@ -47,15 +48,16 @@ impl GossipConfig {
         }
     }
 
-    /// The node's name.
+    /// The configured name, or the host name by default.
     pub(crate) fn name(&self) -> Result<String, StartError> {
         if !self.name.is_empty() {
             return Ok(self.name.clone());
         }
-        Ok(fs::read_to_string(Path::new(HOSTNAME)).map_err(StartError::Nameless)?.trim().to_owned())
+        let hostname = fs::read_to_string(Path::new(HOSTNAME)).map_err(StartError::Hostname)?;
+        Ok(hostname.trim().to_owned())
     }
 
-    /// What the node says about itself.
+    /// Builds the metadata that the node advertises.
     pub(super) fn metadata(
         &self,
         name: &str,
@@ -71,8 +73,8 @@ impl GossipConfig {
     }
 
     pub(super) fn check_advertised(&self) -> Result<(), ConfigError> {
-        let told = self.advertise.or(self.listen);
-        if told.is_some_and(|address| address.ip().is_unspecified()) {
+        let advertised = self.advertise.or(self.listen);
+        if advertised.is_some_and(|address| address.ip().is_unspecified()) {
             let accepted = "the address by which the others reach gossip.listen, which names none";
             return Err(ConfigError::invalid("gossip.advertise", "nothing", accepted));
         }
@@ -89,14 +91,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_can_be_reached() {
+    fn wildcard_addresses_are_never_advertised() {
         let config = GossipConfig { name: "n".to_owned(), ..GossipConfig::default() };
-        let told = |grpc| config.metadata("n", "chainfire", address("10.0.0.1:7946"), address(grpc)).unwrap();
-        assert_eq!(told("0.0.0.0:7100").addresses(), [address("10.0.0.1:7100")]);
-        assert_eq!(told("10.0.0.9:7100").addresses(), [address("10.0.0.9:7100")]);
-        let nowhere = GossipConfig { listen: Some(address("0.0.0.0:7946")), ..config };
-        assert!(nowhere.check_advertised().is_err());
-        let natted = GossipConfig { advertise: Some(address("10.0.0.1:0")), ..nowhere };
+        let metadata =
+            |grpc| config.metadata("n", "chainfire", address("10.0.0.1:7946"), address(grpc)).unwrap();
+        assert_eq!(metadata("0.0.0.0:7100").addresses(), [address("10.0.0.1:7100")]);
+        assert_eq!(metadata("10.0.0.9:7100").addresses(), [address("10.0.0.9:7100")]);
+        let wildcard = GossipConfig { listen: Some(address("0.0.0.0:7946")), ..config };
+        assert!(wildcard.check_advertised().is_err());
+        let natted = GossipConfig { advertise: Some(address("10.0.0.1:0")), ..wildcard };
         assert!(natted.check_advertised().is_ok());
         assert_eq!(natted.advertised(address("0.0.0.0:7946")), address("10.0.0.1:7946"));
     }

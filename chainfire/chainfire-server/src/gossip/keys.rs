@@ -1,7 +1,7 @@
-//! A node's gossip keys: in a file, so that they outlive the process, and in the ring of the node that runs.
+//! Keeps the gossip key file and the running node's keyring in sync.
 //!
-//! The file has one key in base64 on each line; the first is the one that seals. What is changed is written first, so
-//! that a node that is started again understands the others.
+//! The file has one base64 key per line, with the primary key first. Changes are written to the file first,
+//! so that a restarted node can still decrypt its peers' packets.
 
 use std::{
     fs, io,
@@ -13,7 +13,7 @@ use chainfire_gossip::{Handle, KEYS_MAX, Key, KeyError, KeyId, Keyring, KeyringE
 use photon_runtime::{pki::write_private, read_text};
 use tokio::sync::Mutex;
 
-/// Bytes of a key.
+/// Key length in bytes.
 pub(crate) const KEY_BYTES: usize = 32;
 
 type Bytes = [u8; KEY_BYTES];
@@ -24,72 +24,63 @@ pub(crate) enum KeyFileError {
     /// The file cannot be read.
     #[error("{} cannot be read; `chainfire gossip keys generate` makes one", file.display())]
     Unreadable {
-        /// Which.
         file: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
     /// The file cannot be written.
     #[error("{} cannot be written", file.display())]
     Unwritable {
-        /// Which.
         file: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// It holds something else.
+    /// The file is empty, has too many keys, or has a line that is not a key.
     #[error(
         "{} holds no keys on line {line}; expected are 1 to {KEYS_MAX} lines, each {KEY_BYTES} bytes in base64",
         file.display()
     )]
-    NoKey {
-        /// Which.
-        file: PathBuf,
-        /// Where.
-        line: usize,
-    },
-    /// The ring refuses.
+    NoKey { file: PathBuf, line: usize },
+    /// The keyring rejected the change.
     #[error(transparent)]
     Keyring(#[from] KeyringError),
-    /// There is no node any more.
+    /// The gossip node has stopped.
     #[error(transparent)]
     Ring(#[from] KeyError),
 }
 
-/// What is done to the keys.
+/// A change to the keyring.
 pub(super) enum Change {
     Add(Bytes),
     Use(KeyId),
     Remove(KeyId),
 }
 
-/// The keys in their file.
+/// The contents of the key file.
 pub(super) struct KeyFile {
     path: PathBuf,
-    /// The first seals.
+    /// The primary key comes first.
     keys: Vec<Bytes>,
 }
 
-/// The keys of a node that runs.
+/// The key file and keyring of a running node.
 #[derive(Debug)]
 pub(super) struct Keys {
     file: Mutex<KeyFile>,
     handle: Handle,
 }
 
-/// A key as it stands in a file.
+/// Encodes a key as a line of the key file.
 pub(crate) fn encode(key: &[u8; KEY_BYTES]) -> String {
     STANDARD.encode(key)
 }
 
-/// Reads one.
+/// Decodes a line of the key file.
 pub(crate) fn decode(line: &str) -> Option<[u8; KEY_BYTES]> {
     STANDARD.decode(line.trim()).ok()?.try_into().ok()
 }
 
-/// Bytes that nobody can guess.
+/// Returns cryptographically random bytes.
 pub(crate) fn random() -> io::Result<[u8; KEY_BYTES]> {
     let mut bytes = [0; KEY_BYTES];
     io::Read::read_exact(&mut fs::File::open("/dev/urandom")?, &mut bytes)?;
@@ -112,7 +103,7 @@ impl KeyFile {
         }
     }
 
-    /// The ring of these keys. The file holds at least one and no more than a ring takes.
+    /// Builds a keyring. `load` guarantees between one and [`KEYS_MAX`] keys.
     pub(super) fn keyring(&self) -> Keyring {
         let (first, others) =
             self.keys.split_first().map_or(([0; KEY_BYTES], [].as_slice()), |(a, b)| (*a, b));
@@ -125,8 +116,8 @@ impl KeyFile {
         ring
     }
 
-    /// The keys after a change.
-    fn changed(&self, change: &Change) -> Result<Vec<Bytes>, KeyringError> {
+    /// Returns the key list with `change` applied.
+    fn keys_after(&self, change: &Change) -> Result<Vec<Bytes>, KeyringError> {
         let mut ring = self.keyring();
         let mut keys = self.keys.clone();
         match change {
@@ -137,8 +128,8 @@ impl KeyFile {
             Change::Use(id) => ring.use_key(*id)?,
             Change::Remove(id) => ring.remove(*id)?,
         }
-        let of = |id: &KeyId| keys.iter().find(|key| Key::new(**key).id() == *id).copied();
-        Ok(ring.ids().iter().filter_map(of).collect())
+        let key_for_id = |id: &KeyId| keys.iter().find(|key| Key::new(**key).id() == *id).copied();
+        Ok(ring.ids().iter().filter_map(key_for_id).collect())
     }
 
     fn write(&mut self, keys: Vec<Bytes>) -> Result<(), KeyFileError> {
@@ -165,11 +156,11 @@ impl Keys {
         Ok(self.handle.keys().await?)
     }
 
-    /// Changes the file, then the ring.
+    /// Applies a change to the file, then to the keyring.
     pub(super) async fn change(&self, change: Change) -> Result<Vec<KeyId>, KeyFileError> {
         let mut file = self.file.lock().await;
-        let keys = file.changed(&change)?;
-        // A few hundred bytes, at an operator's word.
+        let keys = file.keys_after(&change)?;
+        // Blocking is acceptable: the file is tiny and only changes on an operator's request.
         file.write(keys)?;
         let ids = match change {
             Change::Add(key) => self.handle.add_key(Key::new(key)).await?,
@@ -189,36 +180,37 @@ mod tests {
         Key::new([byte; KEY_BYTES]).id()
     }
 
-    fn file(folder: &Path, text: &str) -> PathBuf {
-        let path = folder.join("keys");
+    fn file(dir: &Path, text: &str) -> PathBuf {
+        let path = dir.join("keys");
         fs::write(&path, text).unwrap();
         path
     }
 
     #[test]
-    fn keys_are_changed_in_three_rounds_and_the_file_follows() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = file(folder.path(), &encode(&[1; KEY_BYTES]));
+    fn key_rotation_is_persisted() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = file(dir.path(), &encode(&[1; KEY_BYTES]));
         let mut keys = KeyFile::load(&path).unwrap();
         for change in [Change::Add([2; KEY_BYTES]), Change::Add([2; KEY_BYTES]), Change::Use(id(2))] {
-            let next = keys.changed(&change).unwrap();
+            let next = keys.keys_after(&change).unwrap();
             keys.write(next).unwrap();
         }
         assert_eq!(KeyFile::load(&path).unwrap().keyring().ids(), [id(2), id(1)]);
-        let next = keys.changed(&Change::Remove(id(1))).unwrap();
+        let next = keys.keys_after(&Change::Remove(id(1))).unwrap();
         keys.write(next).unwrap();
         assert_eq!(KeyFile::load(&path).unwrap().keyring().ids(), [id(2)]);
-        assert!(matches!(keys.changed(&Change::Remove(id(2))), Err(KeyringError::InUse(_))));
+        assert!(matches!(keys.keys_after(&Change::Remove(id(2))), Err(KeyringError::InUse(_))));
     }
 
     #[test]
-    fn file_that_holds_anything_else_is_refused_by_its_line() {
-        let folder = tempfile::tempdir().unwrap();
+    fn invalid_key_file_reports_line_number() {
+        let dir = tempfile::tempdir().unwrap();
         let good = encode(&[1; KEY_BYTES]) + "\n";
-        for (text, wrong) in [(String::new(), 1), (format!("{good}secret\n"), 2), (good.repeat(4), 4)] {
-            let error = KeyFile::load(&file(folder.path(), &text)).unwrap_err();
-            assert!(matches!(error, KeyFileError::NoKey { line, .. } if line == wrong), "{error}");
+        for (text, expected_line) in [(String::new(), 1), (format!("{good}secret\n"), 2), (good.repeat(4), 4)]
+        {
+            let error = KeyFile::load(&file(dir.path(), &text)).unwrap_err();
+            assert!(matches!(error, KeyFileError::NoKey { line, .. } if line == expected_line), "{error}");
         }
-        assert!(matches!(KeyFile::load(&folder.path().join("none")), Err(KeyFileError::Unreadable { .. })));
+        assert!(matches!(KeyFile::load(&dir.path().join("none")), Err(KeyFileError::Unreadable { .. })));
     }
 }

@@ -4,32 +4,40 @@ use std::collections::BTreeMap;
 
 use chainfire_gossip::{Member, NodeId, Status};
 
-/// What is known of each member.
+/// Each member's current state and when it entered that state.
 #[derive(Debug, Default)]
-pub(super) struct Transitions(BTreeMap<NodeId, Life>);
+pub(super) struct Transitions(BTreeMap<NodeId, MemberState>);
 
 #[derive(Debug, Clone, Copy)]
-struct Life {
+struct MemberState {
     status: Status,
     generation: u64,
     since_ms: u64,
 }
 
 impl Transitions {
-    /// Takes note of the members as they are now; who is forgotten by gossip is forgotten here.
+    /// Records the current member states and drops members that gossip has forgotten.
     pub(super) fn observe(&mut self, members: &[Member], now_ms: u64) {
         let observed = members.iter().map(|member| {
-            let (node, status) = (member.identity.node, member.status);
+            let node = member.identity.node;
+            let status = member.status;
             let generation = member.identity.generation;
-            let known =
-                self.0.get(&node).filter(|life| (life.status, life.generation) == (status, generation));
-            (node, Life { status, generation, since_ms: known.map_or(now_ms, |life| life.since_ms) })
+            let unchanged =
+                self.0.get(&node).filter(|state| (state.status, state.generation) == (status, generation));
+            (
+                node,
+                MemberState {
+                    status,
+                    generation,
+                    since_ms: unchanged.map_or(now_ms, |state| state.since_ms),
+                },
+            )
         });
         self.0 = observed.collect();
     }
 
-    /// Since when a member is in its state; 0: it is not known.
+    /// When the member entered its current state, or 0 if unknown.
     pub(super) fn since_ms(&self, node: NodeId) -> u64 {
-        self.0.get(&node).map_or(0, |life| life.since_ms)
+        self.0.get(&node).map_or(0, |state| state.since_ms)
     }
 }

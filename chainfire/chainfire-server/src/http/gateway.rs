@@ -1,11 +1,12 @@
-//! Routes of the JSON gateway (the `google.api.http` options of etcd's `rpc.proto`, `lock.proto` and `election.proto`, release 3.5).
+//! Routes of the JSON gateway (the `google.api.http` options of etcd's `rpc.proto`, `lock.proto` and
+//! `election.proto`, release 3.5).
 
 use photon_runtime::GrpcServer;
 
-/// What paths begin with; the second is etcd 3.3's, which 3.5 still takes.
+/// Path prefixes. The second is from etcd 3.3 and is still accepted by 3.5.
 const PREFIXES: [&str; 2] = ["/v3/", "/v3beta/"];
 
-/// Each path behind the prefix, and its RPC.
+/// Maps each path, without its prefix, to an RPC.
 const PATHS: &[(&str, &str)] = &[
     ("kv/range", "/etcdserverpb.KV/Range"),
     ("kv/put", "/etcdserverpb.KV/Put"),
@@ -30,7 +31,7 @@ const PATHS: &[(&str, &str)] = &[
     ("maintenance/status", "/etcdserverpb.Maintenance/Status"),
     ("maintenance/defragment", "/etcdserverpb.Maintenance/Defragment"),
     ("maintenance/hash", "/etcdserverpb.Maintenance/Hash"),
-    // etcd gives both hashes one path, where this one is never reached; later versions have this path.
+    // etcd 3.5 maps both hash RPCs to one path, so HashKV is unreachable there. Later versions use this path.
     ("maintenance/hashkv", "/etcdserverpb.Maintenance/HashKV"),
     ("maintenance/snapshot", "/etcdserverpb.Maintenance/Snapshot"),
     ("maintenance/transfer-leadership", "/etcdserverpb.Maintenance/MoveLeader"),
@@ -61,12 +62,12 @@ const PATHS: &[(&str, &str)] = &[
     ("election/resign", "/v3electionpb.Election/Resign"),
 ];
 
-/// Lets all of etcd's RPCs be called in JSON, for messages of so many bytes.
+/// Exposes all etcd RPCs as JSON endpoints. `message_bytes_max` is the protobuf size limit.
 pub(super) fn serve(server: GrpcServer, message_bytes_max: usize) -> GrpcServer {
     let paths = PREFIXES
         .iter()
         .flat_map(|prefix| PATHS.iter().map(move |(path, rpc)| (format!("{prefix}{path}"), *rpc)));
-    // Four letters stand for three bytes.
+    // Allow for base64 overhead.
     server.json(chainfire_proto::FILE_DESCRIPTOR_SET, message_bytes_max / 3 * 4, paths)
 }
 
@@ -78,9 +79,9 @@ mod tests {
 
     #[test]
     fn every_rpc_has_a_path() {
-        let described = photon_runtime::rpc_paths(chainfire_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let described: BTreeSet<_> = described.iter().map(photon_runtime::RpcPath::path).collect();
-        let called: BTreeSet<_> = PATHS.iter().map(|(_, rpc)| (*rpc).to_owned()).collect();
-        assert_eq!(called, described);
+        let declared = photon_runtime::rpc_paths(chainfire_proto::FILE_DESCRIPTOR_SET).unwrap();
+        let declared: BTreeSet<_> = declared.iter().map(photon_runtime::RpcPath::path).collect();
+        let routed: BTreeSet<_> = PATHS.iter().map(|(_, rpc)| (*rpc).to_owned()).collect();
+        assert_eq!(routed, declared);
     }
 }

@@ -1,7 +1,7 @@
-//! The health endpoints of etcd: `/health` in JSON, and `/livez` and `/readyz` with individual checks.
+//! etcd's health endpoints: `/health` in JSON, and `/livez` and `/readyz` with individual checks.
 //!
-//! A node that is quarantined, or was removed, is not well, and says why. It lives all the same: to start it again would
-//! change nothing.
+//! A quarantined or removed node is unhealthy and reports why. It still passes `/livez`, because a restart
+//! would not help.
 
 use std::time::Duration;
 
@@ -15,81 +15,81 @@ use flaredb_node::REMOVED;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::Source;
+use super::HttpState;
 use crate::{api::Api, service::maintenance::is_learner, status};
 
-/// A read that takes longer is none that a client would wait for; etcd gives it as long.
-const READ_AT_MOST: Duration = Duration::from_secs(5);
+/// Timeout of the linearizable read check. Matches etcd.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const LIVE: &[Check] = &[Check::Storage];
 const READY: &[Check] = &[Check::Corruption, Check::Trust, Check::Storage, Check::Quorum, Check::Vote];
 
-/// What `/health` says.
+/// The response body of `/health`.
 #[derive(Debug, Serialize)]
 struct Health {
     health: &'static str,
     reason: String,
 }
 
-/// What can be asked by name.
+/// An individual health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
     /// No replica was found to be corrupt.
     Corruption,
-    /// This replica is a member's, and to be trusted.
+    /// This replica has not been removed or quarantined.
     Trust,
-    /// It can be read.
+    /// The local store is readable.
     Storage,
-    /// It can find out what the newest revision is.
+    /// A linearizable read succeeds.
     Quorum,
-    /// It votes: one that learns may be far behind, and the cluster can do without it.
+    /// This member is a voter. A learner may be far behind and is not needed for quorum.
     Vote,
 }
 
-/// `?serializable=true`: of this node alone; `?exclude=NOSPACE`: whatever that alarm says.
-pub(super) async fn health(State(source): State<Source>, RawQuery(query): RawQuery) -> Response {
+/// Handles `/health`. `?serializable=true` checks only this node, and `?exclude=NOSPACE` ignores that alarm.
+pub(super) async fn health(State(state): State<HttpState>, RawQuery(query): RawQuery) -> Response {
     let query = query.unwrap_or_default();
-    let excluded: Vec<_> = values(&query, "exclude").collect();
-    let is_serializable = values(&query, "serializable").next() == Some("true");
-    match problem(&source.api, &excluded, is_serializable).await {
-        None => told(StatusCode::OK, &Health { health: "true", reason: String::new() }),
-        Some(reason) => told(StatusCode::SERVICE_UNAVAILABLE, &Health { health: "false", reason }),
+    let excluded: Vec<_> = query_values(&query, "exclude").collect();
+    let is_serializable = query_values(&query, "serializable").next() == Some("true");
+    match problem(&state.api, &excluded, is_serializable).await {
+        None => json_response(StatusCode::OK, &Health { health: "true", reason: String::new() }),
+        Some(reason) => json_response(StatusCode::SERVICE_UNAVAILABLE, &Health { health: "false", reason }),
     }
 }
 
-/// Whether it is of use to start the process again: no, if this answers.
-pub(super) async fn livez(source: State<Source>, RawQuery(query): RawQuery) -> Response {
-    checked(&source.api, LIVE, &query.unwrap_or_default()).await
+/// The liveness probe. Success means that the process needs no restart.
+pub(super) async fn livez(state: State<HttpState>, RawQuery(query): RawQuery) -> Response {
+    run_checks(&state.api, LIVE, &query.unwrap_or_default()).await
 }
 
-/// Whether clients are served.
-pub(super) async fn readyz(source: State<Source>, RawQuery(query): RawQuery) -> Response {
-    checked(&source.api, READY, &query.unwrap_or_default()).await
+/// The readiness probe. Success means that the node can serve clients.
+pub(super) async fn readyz(state: State<HttpState>, RawQuery(query): RawQuery) -> Response {
+    run_checks(&state.api, READY, &query.unwrap_or_default()).await
 }
 
-pub(super) async fn livez_one(source: State<Source>, Path(name): Path<String>) -> Response {
-    named(&source.api, LIVE, &name).await
+pub(super) async fn livez_one(state: State<HttpState>, Path(name): Path<String>) -> Response {
+    run_named_check(&state.api, LIVE, &name).await
 }
 
-pub(super) async fn readyz_one(source: State<Source>, Path(name): Path<String>) -> Response {
-    named(&source.api, READY, &name).await
+pub(super) async fn readyz_one(state: State<HttpState>, Path(name): Path<String>) -> Response {
+    run_named_check(&state.api, READY, &name).await
 }
 
-/// The values of one parameter. Those that mean something here have no letters that would be escaped.
-fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+/// Returns all values of a query parameter. No supported value needs percent-decoding.
+fn query_values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.filter(move |(found, _)| *found == name).map(|(_, value)| value)
+    pairs.filter(move |(key, _)| *key == name).map(|(_, value)| value)
 }
 
-fn told(code: StatusCode, health: &Health) -> Response {
+fn json_response(code: StatusCode, health: &Health) -> Response {
     match serde_json::to_string(health) {
         Ok(text) => (code, text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }
 
-/// What is wrong, in etcd's words where it has some.
+/// Returns why the node is unhealthy, using etcd's message where one exists.
 async fn problem(api: &Api, excluded: &[&str], is_serializable: bool) -> Option<String> {
-    if let Err(reason) = Check::Trust.made(api).await {
+    if let Err(reason) = Check::Trust.run(api).await {
         return Some(reason);
     }
     let alarms = match api.known_alarms(&api.hosted.group.status()) {
@@ -106,18 +106,19 @@ async fn problem(api: &Api, excluded: &[&str], is_serializable: bool) -> Option<
     if api.leadership.borrow().leader.is_none() {
         return Some("RAFT NO LEADER".to_owned());
     }
-    Check::Quorum.made(api).await.err().map(|words| range_error(&words))
+    Check::Quorum.run(api).await.err().map(|message| range_error(&message))
 }
 
-fn range_error(words: &str) -> String {
-    format!("RANGE ERROR:{words}")
+fn range_error(message: &str) -> String {
+    format!("RANGE ERROR:{message}")
 }
 
-async fn checked(api: &Api, checks: &[Check], query: &str) -> Response {
-    let excluded: Vec<_> = values(query, "exclude").collect();
-    let (mut lines, mut code) = (String::new(), StatusCode::OK);
+async fn run_checks(api: &Api, checks: &[Check], query: &str) -> Response {
+    let excluded: Vec<_> = query_values(query, "exclude").collect();
+    let mut lines = String::new();
+    let mut code = StatusCode::OK;
     for check in checks.iter().filter(|check| !excluded.contains(&check.name())) {
-        match check.made(api).await {
+        match check.run(api).await {
             Ok(()) => lines += &format!("[+]{} ok\n", check.name()),
             Err(reason) => {
                 lines += &format!("[-]{} failed: {reason}\n", check.name());
@@ -126,21 +127,21 @@ async fn checked(api: &Api, checks: &[Check], query: &str) -> Response {
         }
     }
     match code {
-        StatusCode::OK if values(query, "verbose").next().is_none() => "ok\n".into_response(),
+        StatusCode::OK if query_values(query, "verbose").next().is_none() => "ok\n".into_response(),
         StatusCode::OK => (lines + "ok\n").into_response(),
         failed => (failed, lines).into_response(),
     }
 }
 
-async fn named(api: &Api, checks: &[Check], name: &str) -> Response {
+async fn run_named_check(api: &Api, checks: &[Check], name: &str) -> Response {
     match checks.iter().find(|check| check.name() == name) {
-        Some(check) => checked(api, &[*check], "").await,
+        Some(check) => run_checks(api, &[*check], "").await,
         None => (StatusCode::NOT_FOUND, "404 page not found\n").into_response(),
     }
 }
 
 impl Check {
-    /// etcd's name for it; it has none for the second.
+    /// The check's name. All but `trusted_member` match etcd's.
     fn name(self) -> &'static str {
         match self {
             Self::Corruption => "data_corruption",
@@ -151,11 +152,8 @@ impl Check {
         }
     }
 
-    /// Makes the check.
-    ///
-    /// # Errors
-    /// What is wrong.
-    async fn made(self, api: &Api) -> Result<(), String> {
+    /// Runs the check, returning the reason on failure.
+    async fn run(self, api: &Api) -> Result<(), String> {
         match self {
             Self::Corruption => match api.store.alarms() {
                 Ok(alarms) if alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt) => {
@@ -169,8 +167,8 @@ impl Check {
                 Ok(_) => Ok(()),
                 Err(error) => Err(status::unreadable(error).message().to_owned()),
             },
-            Self::Quorum => match timeout(READ_AT_MOST, api.read_index()).await {
-                Ok(read) => read.map_err(|status| status.message().to_owned()),
+            Self::Quorum => match timeout(READ_TIMEOUT, api.read_index()).await {
+                Ok(result) => result.map_err(|status| status.message().to_owned()),
                 Err(_elapsed) => Err("etcdserver: request timed out".to_owned()),
             },
             Self::Vote if is_learner(&api.hosted.group.status()) => Err("it does not vote yet".to_owned()),
@@ -186,8 +184,8 @@ mod tests {
     #[test]
     fn parameters_are_found_by_name() {
         let query = "serializable=true&exclude=NOSPACE&exclude=CORRUPT&verbose";
-        assert_eq!(values(query, "exclude").collect::<Vec<_>>(), ["NOSPACE", "CORRUPT"]);
-        assert_eq!(values(query, "verbose").collect::<Vec<_>>(), [""]);
-        assert_eq!(values("", "exclude").count(), 0);
+        assert_eq!(query_values(query, "exclude").collect::<Vec<_>>(), ["NOSPACE", "CORRUPT"]);
+        assert_eq!(query_values(query, "verbose").collect::<Vec<_>>(), [""]);
+        assert_eq!(query_values("", "exclude").count(), 0);
     }
 }

@@ -9,37 +9,38 @@ use super::*;
 
 const TERM: u64 = 3;
 
-fn with_a_lease() -> (LeaseExpiry, Pulse) {
-    let (lease_expiry, pulse) = (LeaseExpiry::new(), Pulse::new());
+fn with_a_lease() -> (LeaseExpiry, StallDetector) {
+    let lease_expiry = LeaseExpiry::new();
+    let stall_detector = StallDetector::new();
     lease_expiry.begin(TERM);
     let lease = Lease { id: 1, ttl_s: 10, epoch: 5, keys: 0, left_ms: 0 };
-    lease_expiry.in_term(TERM, |deadlines, now| deadlines.learn(&lease, now));
-    (lease_expiry, pulse)
+    lease_expiry.in_term(TERM, |deadlines, now| deadlines.track(&lease, now));
+    (lease_expiry, stall_detector)
 }
 
-fn due(lease_expiry: &LeaseExpiry, seen: Duration) -> usize {
-    lease_expiry.in_term(TERM, |deadlines, _| deadlines.due(seen, LEASES_MAX).len()).unwrap()
+fn due(lease_expiry: &LeaseExpiry, cutoff: Duration) -> usize {
+    lease_expiry.in_term(TERM, |deadlines, _| deadlines.take_expired(cutoff, LEASES_MAX).len()).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
-async fn stop_of_the_process_ends_no_lease_before_the_look_nor_behind_it() {
-    let (lease_expiry, mut pulse) = with_a_lease();
-    let seen = forgive(&lease_expiry, TERM, &mut pulse);
+async fn pause_before_or_after_stall_check_expires_no_lease() {
+    let (lease_expiry, mut stall_detector) = with_a_lease();
+    let cutoff = extend_leases_if_stalled(&lease_expiry, TERM, &mut stall_detector);
     advance(Duration::from_secs(60)).await;
-    assert_eq!(due(&lease_expiry, seen), 0);
-    let seen = forgive(&lease_expiry, TERM, &mut pulse);
-    assert_eq!(due(&lease_expiry, seen), 0);
+    assert_eq!(due(&lease_expiry, cutoff), 0);
+    let cutoff = extend_leases_if_stalled(&lease_expiry, TERM, &mut stall_detector);
+    assert_eq!(due(&lease_expiry, cutoff), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn lease_whose_time_passes_beat_by_beat_is_due() {
-    let (lease_expiry, mut pulse) = with_a_lease();
-    let mut beats = 0;
-    while due(&lease_expiry, forgive(&lease_expiry, TERM, &mut pulse)) == 0 {
-        pulse.beat().await;
-        beats += 1;
+async fn lease_expires_under_regular_ticks() {
+    let (lease_expiry, mut stall_detector) = with_a_lease();
+    let mut ticks = 0;
+    while due(&lease_expiry, extend_leases_if_stalled(&lease_expiry, TERM, &mut stall_detector)) == 0 {
+        stall_detector.tick().await;
+        ticks += 1;
     }
-    assert!((100..110).contains(&beats), "{beats}");
+    assert!((100..110).contains(&ticks), "{ticks}");
 }
 
 /// A leader whose every commit takes as long as on a busy spinning disk.
@@ -74,14 +75,15 @@ impl Leader for SlowLeader {
 
 /// Checkpoints fall due during every commit, and must not starve expiry.
 #[tokio::test(start_paused = true)]
-async fn thousand_leases_expire_within_a_second_and_never_early_on_a_slow_disk() {
+async fn leases_expire_on_time_on_slow_disk() {
     let leader = SlowLeader { lease_expiry: LeaseExpiry::new(), expired: RefCell::default() };
     leader.lease_expiry.begin(TERM);
-    let (mut pulse, mut due) = (Pulse::new(), BTreeMap::new());
+    let mut stall_detector = StallDetector::new();
+    let mut due = BTreeMap::new();
     let grant = async {
         for id in 1..=1_000_i64 {
             let lease = Lease { id, ttl_s: 2 + id % 5, epoch: id.unsigned_abs(), keys: 0, left_ms: 0 };
-            leader.lease_expiry.in_term(TERM, |deadlines, now| deadlines.learn(&lease, now));
+            leader.lease_expiry.in_term(TERM, |deadlines, now| deadlines.track(&lease, now));
             due.insert(id, Instant::now() + Duration::from_secs(lease.ttl_s.unsigned_abs()));
             sleep(Duration::from_millis(8)).await;
         }
@@ -89,7 +91,7 @@ async fn thousand_leases_expire_within_a_second_and_never_early_on_a_slow_disk()
     };
     tokio::select! {
         () = grant => {}
-        () = look_after_leases(&leader, TERM, &mut pulse) => panic!("the leader has stopped"),
+        () = run_expiry_loop(&leader, TERM, &mut stall_detector) => panic!("the leader has stopped"),
     }
     assert!(
         leader.lease_expiry.checkpoint.load(Ordering::Relaxed) > 20,

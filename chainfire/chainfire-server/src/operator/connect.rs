@@ -19,24 +19,24 @@ use tonic::{
     transport::Channel,
 };
 
-use super::failure::Failed;
+use super::failure::RpcError;
 
-/// Where a node serves clients that was told nothing.
-const DEFAULT: &str = "http://127.0.0.1:2379";
+/// The client URL of a node with the default configuration.
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
 
-/// A connection that says with every call who the operator is.
-pub(crate) type Caller = InterceptedService<Channel, Tokens>;
+/// A channel that adds the operator's tokens to every request.
+pub(crate) type AuthChannel = InterceptedService<Channel, Tokens>;
 
-/// The operator's token of the cloud, and that of a user of etcd's.
+/// The operator's PhotonCloud token and etcd user token.
 #[derive(Clone, Default)]
 pub(crate) struct Tokens {
-    own: BearerToken,
+    bearer: BearerToken,
     user: Option<MetadataValue<Ascii>>,
 }
 
 impl Interceptor for Tokens {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
-        let mut request = self.own.call(request)?;
+        let mut request = self.bearer.call(request)?;
         if let Some(token) = &self.user {
             request.metadata_mut().insert("token", token.clone());
         }
@@ -51,8 +51,8 @@ pub(crate) struct Connect {
     /// `photon` context that supplies omitted options. Default: the current context.
     #[arg(long, global = true, env = "PHOTON_CONTEXT", value_name = "NAME")]
     context: Option<String>,
-    /// Node endpoints, e.g. https://db1:2379,https://db2:2379; one reachable node is enough. Default: from the context, or
-    /// http://127.0.0.1:2379.
+    /// Node endpoints, e.g. https://db1:2379,https://db2:2379; one reachable node is enough. Default: from
+    /// the context, or http://127.0.0.1:2379.
     #[arg(long, global = true, value_delimiter = ',', env = "CHAINFIRE_ENDPOINTS", value_name = "URL")]
     endpoints: Vec<String>,
     /// The CA that signed the nodes' certificates (PEM).
@@ -79,38 +79,46 @@ pub(crate) struct Connect {
 }
 
 impl Connect {
-    /// Asks one node after the other, as the user that was given, until one answers.
-    pub(crate) async fn first<T>(&self, ask: impl AsyncFn(&str, Caller) -> Result<T>) -> Result<T> {
-        let mut failed = None;
-        let ConnectionTarget { endpoints, credentials, .. } = self.reach()?;
+    /// Tries each endpoint in turn, logged in as `--user`, until one responds.
+    pub(crate) async fn try_endpoints<T>(
+        &self,
+        send: impl AsyncFn(&str, AuthChannel) -> Result<T>,
+    ) -> Result<T> {
+        let mut last_error = None;
+        let ConnectionTarget { endpoints, credentials, .. } = self.resolve_target()?;
         for endpoint in &endpoints {
-            let answer = async {
+            let attempt = async {
                 let channel = self.channel(&credentials, endpoint)?;
                 let user = self.log_in(channel.clone()).await?;
-                ask(endpoint, InterceptedService::new(channel, Tokens { own: credentials.bearer(), user }))
-                    .await
+                send(
+                    endpoint,
+                    InterceptedService::new(channel, Tokens { bearer: credentials.bearer(), user }),
+                )
+                .await
             };
-            let error = match answer.await {
-                Ok(answer) => return Ok(answer),
+            let error = match attempt.await {
+                Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             let error = match error.downcast() {
-                Ok(status) if is_refusal(&status) => return Err(self.failed(&status)?.into()),
-                Ok(status) => self.failed(&status)?.into(),
+                Ok(status) if is_definite_rejection(&status) => {
+                    return Err(self.explain_status(&status)?.into());
+                }
+                Ok(status) => self.explain_status(&status)?.into(),
                 Err(other) => other,
             };
-            failed = Some(error.context(format!("{endpoint} did not answer")));
+            last_error = Some(error.context(format!("{endpoint} did not answer")));
         }
-        match failed {
+        match last_error {
             Some(error) => Err(error),
             None => bail!("no node was named; give --endpoints"),
         }
     }
 
-    /// A connection to one node, made by its first call, without a user of etcd's.
-    pub(crate) fn caller(&self, endpoint: &str) -> Result<Caller> {
-        let ConnectionTarget { credentials, .. } = self.reach()?;
-        let tokens = Tokens { own: credentials.bearer(), user: None };
+    /// Returns a lazy channel to one node, without an etcd user token.
+    pub(crate) fn auth_channel(&self, endpoint: &str) -> Result<AuthChannel> {
+        let ConnectionTarget { credentials, .. } = self.resolve_target()?;
+        let tokens = Tokens { bearer: credentials.bearer(), user: None };
         Ok(InterceptedService::new(self.channel(&credentials, endpoint)?, tokens))
     }
 
@@ -118,14 +126,14 @@ impl Connect {
         Ok(credentials.endpoint(endpoint)?.timeout(self.timeout()).connect_lazy())
     }
 
-    /// The token of the user that was given; none where the cluster asks nobody for one.
+    /// Fetches a token for `--user`. Returns `None` if no user was given or authentication is disabled.
     async fn log_in(&self, node: Channel) -> Result<Option<MetadataValue<Ascii>>> {
-        let Some(User { name, password }) = self.user.as_ref().map(user).transpose()? else {
+        let Some(User { name, password }) = self.user.as_ref().map(parse_user).transpose()? else {
             return Ok(None);
         };
         match AuthClient::new(node).authenticate(self.request(AuthenticateRequest { name, password })).await {
-            Ok(answer) => {
-                let mut token: MetadataValue<Ascii> = answer.into_inner().token.parse()?;
+            Ok(response) => {
+                let mut token: MetadataValue<Ascii> = response.into_inner().token.parse()?;
                 token.set_sensitive(true);
                 Ok(Some(token))
             }
@@ -134,16 +142,16 @@ impl Connect {
         }
     }
 
-    /// A call's failure, in words.
-    pub(crate) fn failed(&self, status: &Status) -> Result<Failed> {
-        // A node's answer has no cause here; a broken connection has, and a code that says little.
+    /// Converts a status into an error with a readable explanation.
+    pub(crate) fn explain_status(&self, status: &Status) -> Result<RpcError> {
+        // Only transport errors have a source. Their status code is unreliable.
         let code = if status.source().is_some() { Code::Unavailable } else { status.code() };
-        Ok(Failed { words: self.reach()?.credentials.explain(status), code })
+        Ok(RpcError { message: self.resolve_target()?.credentials.explain(status), code })
     }
 
-    /// Whether the nodes' own ports speak TLS: they do where there is a CA.
+    /// The URL scheme of the peer ports: `https` if a CA is configured.
     pub(crate) fn scheme(&self) -> Result<&'static str> {
-        Ok(if self.reach()?.credentials.ca_pem().is_some() { "https" } else { "http" })
+        Ok(if self.resolve_target()?.credentials.ca_pem().is_some() { "https" } else { "http" })
     }
 
     /// A request with the deadline of this command.
@@ -155,31 +163,31 @@ impl Connect {
 
     /// A client of the store.
     pub(crate) fn client(&self) -> Result<Client> {
-        let ConnectionTarget { endpoints, credentials, .. } = self.reach()?;
+        let ConnectionTarget { endpoints, credentials, .. } = self.resolve_target()?;
         let identity = credentials.identity_pem().map(|(cert, key)| (cert.to_vec(), key.to_vec()));
         let tls = credentials.ca_pem().map(|ca| Tls { ca: ca.to_vec(), identity });
         let config = ClientConfig {
             tls: tls.and_then(|tls| tls.for_endpoints(&endpoints)),
             endpoints,
-            user: self.user.as_ref().map(user).transpose()?,
+            user: self.user.as_ref().map(parse_user).transpose()?,
             request_timeout: self.timeout(),
             ..ClientConfig::default()
         };
         Ok(Client::new(config)?)
     }
 
-    fn reach(&self) -> Result<ConnectionTarget> {
+    fn resolve_target(&self) -> Result<ConnectionTarget> {
         if self.cert.is_some() != self.key.is_some() {
             return Err(Misuse("--cert and --key belong together".to_owned()).into());
         }
-        let given = ConnectionOptions {
+        let options = ConnectionOptions {
             context: self.context.clone(),
             endpoints: self.endpoints.clone(),
             ca: self.ca.clone(),
             identity: self.cert.clone().zip(self.key.clone()),
             token_file: self.token_file.clone(),
         };
-        Ok(given.reach(|context| context.chainfire_endpoints.clone(), DEFAULT)?)
+        Ok(options.resolve(|context| context.chainfire_endpoints.clone(), DEFAULT_ENDPOINT)?)
     }
 
     fn timeout(&self) -> Duration {
@@ -191,8 +199,8 @@ impl Connect {
     }
 }
 
-/// Whether a node has judged the request, so that another would say the same.
-fn is_refusal(status: &Status) -> bool {
+/// Whether the request was rejected for a reason that any other node would also give.
+fn is_definite_rejection(status: &Status) -> bool {
     use Code::{
         AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated,
     };
@@ -202,8 +210,8 @@ fn is_refusal(status: &Status) -> bool {
     )
 }
 
-fn user(text: &Secret) -> Result<User> {
-    let wrong = || Misuse("--user is NAME:PASSWORD".to_owned());
-    let (name, password) = text.expose().split_once(':').ok_or_else(wrong)?;
+fn parse_user(text: &Secret) -> Result<User> {
+    let usage_error = || Misuse("--user is NAME:PASSWORD".to_owned());
+    let (name, password) = text.expose().split_once(':').ok_or_else(usage_error)?;
     Ok(User { name: name.to_owned(), password: password.to_owned() })
 }

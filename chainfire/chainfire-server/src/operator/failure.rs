@@ -4,52 +4,55 @@ use std::process::ExitCode;
 
 use chainfire_client::Error;
 use chainfire_store::refusal;
-use photon_runtime::operator::{ConnectionTargetError, Exit, Misuse, unreached};
+use photon_runtime::operator::{ConnectionTargetError, Exit, Misuse, connection_hint};
 use tonic::Code;
 
-/// A node did not do what it was asked.
+/// A failed RPC.
 #[derive(Debug, thiserror::Error)]
-#[error("{words}")]
-pub(super) struct Failed {
-    /// The node's words, or those of the connection to it.
-    pub(super) words: String,
-    /// What kind of failure it is.
+#[error("{message}")]
+pub(super) struct RpcError {
+    /// The server's or the transport's error message.
+    pub(super) message: String,
     pub(super) code: Code,
 }
 
-/// Members of the cluster are not well.
+/// One or more cluster members are unhealthy.
 #[derive(Debug, thiserror::Error)]
 #[error("not well: {0}")]
-pub(super) struct Unwell(pub(super) String);
+pub(super) struct UnhealthyMembers(pub(super) String);
 
-/// Prints the whole chain of an error with what to do next, and picks the exit code.
+/// Prints the error chain with a hint, and returns the exit code.
 pub(super) fn report(error: &anyhow::Error) -> ExitCode {
-    let exit = exit(error);
-    let next = match exit {
-        _ if found::<Failed>(error).is_some_and(|failed| failed.words == refusal::USER_EMPTY.message) => {
+    let exit = exit_code(error);
+    let hint = match exit {
+        _ if find_cause::<RpcError>(error)
+            .is_some_and(|rpc_error| rpc_error.message == refusal::USER_EMPTY.message) =>
+        {
             Some("give credentials: --user NAME:PASSWORD, or --cert and --key")
         }
-        Exit::Unavailable if found::<Unwell>(error).is_none() => Some(unreached(&format!("{error:#}"))),
+        Exit::Unavailable if find_cause::<UnhealthyMembers>(error).is_none() => {
+            Some(connection_hint(&format!("{error:#}")))
+        }
         _ => None,
     };
-    photon_runtime::operator::report(error.as_ref(), next, exit)
+    photon_runtime::operator::report(error.as_ref(), hint, exit)
 }
 
-fn found<E: std::error::Error + 'static>(error: &anyhow::Error) -> Option<&E> {
+fn find_cause<E: std::error::Error + 'static>(error: &anyhow::Error) -> Option<&E> {
     error.chain().find_map(|cause| cause.downcast_ref())
 }
 
-fn exit(error: &anyhow::Error) -> Exit {
-    if found::<Misuse>(error).is_some() || found::<ConnectionTargetError>(error).is_some() {
+fn exit_code(error: &anyhow::Error) -> Exit {
+    if find_cause::<Misuse>(error).is_some() || find_cause::<ConnectionTargetError>(error).is_some() {
         return Exit::Usage;
     }
-    if found::<Unwell>(error).is_some() {
+    if find_cause::<UnhealthyMembers>(error).is_some() {
         return Exit::Unavailable;
     }
-    if let Some(failed) = found::<Failed>(error) {
-        return Exit::of(failed.code);
+    if let Some(rpc_error) = find_cause::<RpcError>(error) {
+        return Exit::of(rpc_error.code);
     }
-    found::<Error>(error).map_or(Exit::Failure, |error| Exit::of(error.code()))
+    find_cause::<Error>(error).map_or(Exit::Failure, |error| Exit::of(error.code()))
 }
 
 #[cfg(test)]
@@ -57,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn member_that_is_not_well_makes_scripts_see_an_unavailable_cluster() {
-        assert_eq!(exit(&Unwell("db2".to_owned()).into()), Exit::Unavailable);
+    fn unhealthy_member_exits_as_unavailable() {
+        assert_eq!(exit_code(&UnhealthyMembers("db2".to_owned()).into()), Exit::Unavailable);
     }
 }

@@ -1,8 +1,9 @@
-//! `chainfire gossip keys`: made here, changed on all nodes, with a word about each.
+//! `chainfire gossip keys`: generates keys locally, changes them on all nodes and reports the result for each
+//! node.
 //!
-//! A node that seals with a key which another one lacks is not heard by it. So a key is used only when every node that is
-//! there has it, and removed only when none of them seals with it; what would break that is refused before anything is
-//! changed.
+//! A node cannot decrypt packets encrypted with a key that it lacks. A key therefore becomes primary only if
+//! every live node has it, and is removed only if it is no live node's primary key. Both are checked before
+//! anything changes.
 
 use std::path::PathBuf;
 
@@ -21,7 +22,7 @@ use photon_runtime::{
 };
 use serde::Serialize;
 
-use super::{Options, connect::Caller, members::words};
+use super::{Options, connect::AuthChannel, members::state_name};
 use crate::gossip::{decode, encode, random};
 
 const EXAMPLES: &str = "Examples:
@@ -36,7 +37,7 @@ Without a context: --endpoints https://db1:2380 --ca ca.crt --token-file ada.tok
 /// Key subcommands. All but `generate` discover the other nodes through one node.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
-pub(crate) enum Verb {
+pub(crate) enum KeyCommand {
     /// Generate a random key and write it to stdout or to a file readable only by its owner.
     Generate {
         /// Output file; must not exist.
@@ -51,18 +52,18 @@ pub(crate) enum Verb {
         file: PathBuf,
     },
     /// Switch all nodes to encrypt with a key that they all have (rotation step 2).
-    Use(Named),
+    Use(KeyIdArgs),
     /// Remove a key that no node uses for encryption (rotation step 3).
-    Remove(Named),
+    Remove(KeyIdArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Named {
+pub(crate) struct KeyIdArgs {
     /// Key name, as shown by `list`.
     id: String,
 }
 
-/// What a change is.
+/// A keyring change. `None` only lists the keys.
 #[derive(Debug, Clone)]
 enum Change {
     None,
@@ -71,7 +72,7 @@ enum Change {
     Remove(String),
 }
 
-/// What became of one node.
+/// The result for one node.
 #[derive(Debug, Clone, Serialize)]
 struct NodeRow {
     node: String,
@@ -89,18 +90,17 @@ impl Row for NodeRow {
     }
 }
 
-/// Does it.
-pub(super) async fn run(verb: Verb, options: &Options) -> Result<()> {
-    match verb {
-        Verb::Generate { out } => generate(out),
-        Verb::List => everywhere(options, Change::None).await,
-        Verb::Add { file } => {
+pub(super) async fn run(command: KeyCommand, options: &Options) -> Result<()> {
+    match command {
+        KeyCommand::Generate { out } => generate(out),
+        KeyCommand::List => apply_cluster_wide(options, Change::None).await,
+        KeyCommand::Add { file } => {
             let text = read_text(&file).with_context(|| format!("{} cannot be read", file.display()))?;
             let key = decode(&text).with_context(|| format!("{} does not hold one key", file.display()))?;
-            everywhere(options, Change::Add(key)).await
+            apply_cluster_wide(options, Change::Add(key)).await
         }
-        Verb::Use(Named { id }) => everywhere(options, Change::Use(id)).await,
-        Verb::Remove(Named { id }) => everywhere(options, Change::Remove(id)).await,
+        KeyCommand::Use(KeyIdArgs { id }) => apply_cluster_wide(options, Change::Use(id)).await,
+        KeyCommand::Remove(KeyIdArgs { id }) => apply_cluster_wide(options, Change::Remove(id)).await,
     }
 }
 
@@ -114,38 +114,44 @@ fn generate(out: Option<PathBuf>) -> Result<()> {
     Ok(())
 }
 
-/// Changes the keys of all nodes, or of none if that would make some deaf.
-async fn everywhere(options: &Options, change: Change) -> Result<()> {
-    let members = options.connect.first(async |_, caller| of(options, caller).await).await?;
+/// Applies a change on all nodes, or on none if it would break communication between them.
+async fn apply_cluster_wide(options: &Options, change: Change) -> Result<()> {
+    let members =
+        options.connect.try_endpoints(async |_, channel| fetch_members(options, channel).await).await?;
     let scheme = options.connect.scheme()?;
     let members: Vec<Member> = members.into_iter().filter(|member| member.state() != State::Left).collect();
-    let before = on_all(options, scheme, &members, &Change::None).await;
+    let before = apply_to_members(options, scheme, &members, &Change::None).await;
     if let Change::None = change {
         options.output.rows(&before)?;
-        return complete(&before);
+        return ensure_all_succeeded(&before);
     }
-    if let Err(error) = allowed(&change, &before) {
+    if let Err(error) = check_safe(&change, &before) {
         options.output.rows(&before)?;
         return Err(error.context("nothing was changed"));
     }
-    let after = on_all(options, scheme, &members, &change).await;
+    let after = apply_to_members(options, scheme, &members, &change).await;
     options.output.rows(&after)?;
-    complete(&after)
+    ensure_all_succeeded(&after)
 }
 
-/// All members that a node knows, and how the others are reached.
-async fn of(options: &Options, caller: Caller) -> Result<Vec<Member>> {
-    let answer = GossipClient::new(caller).members(options.connect.request(MembersRequest {})).await?;
-    Ok(answer.into_inner().members)
+/// Fetches the gossip members and their addresses from one node.
+async fn fetch_members(options: &Options, channel: AuthChannel) -> Result<Vec<Member>> {
+    let response = GossipClient::new(channel).members(options.connect.request(MembersRequest {})).await?;
+    Ok(response.into_inner().members)
 }
 
-async fn on_all(options: &Options, scheme: &str, members: &[Member], change: &Change) -> Vec<NodeRow> {
-    join_all(members.iter().map(|member| on_one(options, scheme, member, change))).await
+async fn apply_to_members(
+    options: &Options,
+    scheme: &str,
+    members: &[Member],
+    change: &Change,
+) -> Vec<NodeRow> {
+    join_all(members.iter().map(|member| apply_to_member(options, scheme, member, change))).await
 }
 
-async fn on_one(options: &Options, scheme: &str, member: &Member, change: &Change) -> NodeRow {
+async fn apply_to_member(options: &Options, scheme: &str, member: &Member, change: &Change) -> NodeRow {
     let node = if member.name.is_empty() { member.address.clone() } else { member.name.clone() };
-    let row = NodeRow { node, state: words(member.state()), keys: Vec::new(), error: None };
+    let row = NodeRow { node, state: state_name(member.state()), keys: Vec::new(), error: None };
     match call(options, scheme, member, change).await {
         Ok(keys) => NodeRow { keys, ..row },
         Err(error) => NodeRow { error: Some(format!("{error:#}")), ..row },
@@ -155,26 +161,26 @@ async fn on_one(options: &Options, scheme: &str, member: &Member, change: &Chang
 async fn call(options: &Options, scheme: &str, member: &Member, change: &Change) -> Result<Vec<String>> {
     let address = member.addresses.first().context("it has not advertised an address")?;
     let connect = &options.connect;
-    let mut node = GossipClient::new(connect.caller(&format!("{scheme}://{address}"))?);
-    let answer = match change.clone() {
+    let mut node = GossipClient::new(connect.auth_channel(&format!("{scheme}://{address}"))?);
+    let response = match change.clone() {
         Change::None => node.list_keys(connect.request(ListKeysRequest {})).await,
         Change::Add(key) => node.add_key(connect.request(AddKeyRequest { key: key.to_vec().into() })).await,
         Change::Use(id) => node.use_key(connect.request(UseKeyRequest { id })).await,
         Change::Remove(id) => node.remove_key(connect.request(RemoveKeyRequest { id })).await,
     };
-    match answer {
-        Ok(answer) => {
-            let KeysResponse { ids } = answer.into_inner();
+    match response {
+        Ok(response) => {
+            let KeysResponse { ids } = response.into_inner();
             Ok(ids)
         }
-        Err(status) => Err(connect.failed(&status)?.into()),
+        Err(status) => Err(connect.explain_status(&status)?.into()),
     }
 }
 
-/// Whether all nodes that are there would go on understanding each other.
-fn allowed(change: &Change, before: &[NodeRow]) -> Result<()> {
-    let there = before.iter().filter(|row| row.state != words(State::Failed));
-    let wrong = |row: &NodeRow| match change {
+/// Checks that all live nodes can still decrypt each other's packets after the change.
+fn check_safe(change: &Change, before: &[NodeRow]) -> Result<()> {
+    let live_rows = before.iter().filter(|row| row.state != state_name(State::Failed));
+    let find_problem = |row: &NodeRow| match change {
         Change::None | Change::Add(_) => None,
         Change::Use(_) | Change::Remove(_) if row.error.is_some() => Some("does not answer"),
         Change::Use(id) => (!row.keys.contains(id)).then_some("does not have the key; add it first"),
@@ -182,16 +188,15 @@ fn allowed(change: &Change, before: &[NodeRow]) -> Result<()> {
             (row.keys.first() == Some(id)).then_some("encrypts with the key; use another one first")
         }
     };
-    for row in there {
-        if let Some(wrong) = wrong(row) {
-            bail!("{} {wrong}", row.node);
+    for row in live_rows {
+        if let Some(problem) = find_problem(row) {
+            bail!("{} {problem}", row.node);
         }
     }
     Ok(())
 }
 
-/// Fails when any node did not.
-fn complete(rows: &[NodeRow]) -> Result<()> {
+fn ensure_all_succeeded(rows: &[NodeRow]) -> Result<()> {
     let failed: Vec<_> = rows.iter().filter(|row| row.error.is_some()).map(|row| row.node.as_str()).collect();
     ensure!(failed.is_empty(), "not done on: {}", failed.join(", "));
     Ok(())
@@ -203,35 +208,37 @@ mod tests {
 
     fn row(node: &str, state: State, keys: &[&str]) -> NodeRow {
         let keys = keys.iter().map(|key| (*key).to_owned()).collect();
-        NodeRow { node: node.to_owned(), state: words(state), keys, error: None }
+        NodeRow { node: node.to_owned(), state: state_name(state), keys, error: None }
     }
 
     #[test]
-    fn key_is_used_only_when_all_that_are_there_have_it() {
-        let uses = Change::Use("b".to_owned());
+    fn use_requires_key_on_all_live_nodes() {
+        let use_key = Change::Use("b".to_owned());
         let both = || row("1", State::Alive, &["a", "b"]);
-        assert!(allowed(&uses, &[both(), row("2", State::Suspected, &["a", "b"])]).is_ok());
-        assert!(allowed(&uses, &[both(), row("2", State::Alive, &["a"])]).is_err());
-        let silent = |state| NodeRow { error: Some("silent".to_owned()), ..row("2", state, &[]) };
-        assert!(allowed(&uses, &[both(), silent(State::Alive)]).is_err());
-        assert!(allowed(&uses, &[both(), silent(State::Failed)]).is_ok());
+        assert!(check_safe(&use_key, &[both(), row("2", State::Suspected, &["a", "b"])]).is_ok());
+        assert!(check_safe(&use_key, &[both(), row("2", State::Alive, &["a"])]).is_err());
+        let unreachable = |state| NodeRow { error: Some("silent".to_owned()), ..row("2", state, &[]) };
+        assert!(check_safe(&use_key, &[both(), unreachable(State::Alive)]).is_err());
+        assert!(check_safe(&use_key, &[both(), unreachable(State::Failed)]).is_ok());
     }
 
     #[test]
-    fn key_is_removed_only_when_nobody_that_is_there_seals_with_it() {
+    fn remove_is_rejected_while_key_is_primary_anywhere() {
         let remove = Change::Remove("a".to_owned());
         assert!(
-            allowed(&remove, &[row("1", State::Alive, &["b", "a"]), row("2", State::Alive, &["b"])]).is_ok()
+            check_safe(&remove, &[row("1", State::Alive, &["b", "a"]), row("2", State::Alive, &["b"])])
+                .is_ok()
         );
         assert!(
-            allowed(&remove, &[row("1", State::Alive, &["b"]), row("2", State::Alive, &["a", "b"])]).is_err()
+            check_safe(&remove, &[row("1", State::Alive, &["b"]), row("2", State::Alive, &["a", "b"])])
+                .is_err()
         );
     }
 
     #[test]
-    fn node_that_did_not_is_named() {
+    fn error_lists_failed_nodes() {
         let failed = NodeRow { error: Some("why".to_owned()), ..row("2", State::Alive, &[]) };
-        let error = complete(&[row("1", State::Alive, &[]), failed]).unwrap_err();
+        let error = ensure_all_succeeded(&[row("1", State::Alive, &[]), failed]).unwrap_err();
         assert_eq!(error.to_string(), "not done on: 2");
     }
 }

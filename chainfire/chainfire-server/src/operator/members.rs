@@ -1,4 +1,4 @@
-//! `chainfire members`: who belongs to the cluster and which machines are there, in one table.
+//! `chainfire members`: lists Raft members and gossip nodes in one table.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,21 @@ use photon_runtime::output::{Row, remark};
 use serde::Serialize;
 use tonic::Code;
 
-use super::{Options, connect::Caller};
+use super::{Options, connect::AuthChannel};
 use crate::gossip::now_ms;
 
-/// One machine, as consensus and as gossip know it.
+/// One node's Raft and gossip state.
 #[derive(Debug, Default, Serialize)]
 struct MemberRow {
     name: String,
-    raft: Option<Raft>,
-    gossip: Option<Heard>,
+    raft: Option<RaftInfo>,
+    gossip: Option<GossipInfo>,
     #[serde(skip)]
     now_ms: u64,
 }
 
 #[derive(Debug, Serialize)]
-struct Raft {
+struct RaftInfo {
     id: u64,
     role: &'static str,
     peer_urls: Vec<String>,
@@ -36,7 +36,7 @@ struct Raft {
 }
 
 #[derive(Debug, Serialize)]
-struct Heard {
+struct GossipInfo {
     id: u64,
     state: &'static str,
     address: String,
@@ -52,43 +52,50 @@ impl Row for MemberRow {
         &["NAME", "RAFT", "GOSSIP", "SINCE", "ADDRESS", "ZONE", "SERVICES", "CLIENT-URLS"];
 
     fn cells(&self) -> Vec<String> {
-        let (raft, heard) = (self.raft.as_ref(), self.gossip.as_ref());
-        let or_none =
+        let raft = self.raft.as_ref();
+        let gossip = self.gossip.as_ref();
+        let or_dash =
             |text: Option<String>| text.filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned());
         vec![
             self.name.clone(),
-            or_none(raft.map(|raft| raft.role.to_owned())),
-            or_none(heard.map(|heard| heard.state.to_owned())),
-            or_none(
-                heard
-                    .filter(|heard| heard.since_ms > 0)
-                    .map(|heard| age(self.now_ms.saturating_sub(heard.since_ms))),
+            or_dash(raft.map(|raft| raft.role.to_owned())),
+            or_dash(gossip.map(|gossip| gossip.state.to_owned())),
+            or_dash(
+                gossip
+                    .filter(|gossip| gossip.since_ms > 0)
+                    .map(|gossip| age(self.now_ms.saturating_sub(gossip.since_ms))),
             ),
-            or_none(heard.map(|heard| heard.address.clone())),
-            or_none(heard.map(|heard| heard.zone.clone())),
-            or_none(heard.map(|heard| heard.services.join(","))),
-            or_none(raft.map(|raft| raft.client_urls.join(","))),
+            or_dash(gossip.map(|gossip| gossip.address.clone())),
+            or_dash(gossip.map(|gossip| gossip.zone.clone())),
+            or_dash(gossip.map(|gossip| gossip.services.join(","))),
+            or_dash(raft.map(|raft| raft.client_urls.join(","))),
         ]
     }
 }
 
-/// Shows all members, by the first node that answers.
+/// Lists the members known to the first node that responds.
 pub(super) async fn run(options: &Options) -> Result<()> {
     let connect = &options.connect;
-    let (raft, heard) = connect
-        .first(async |_, caller| Ok((raft(options, caller.clone()).await?, heard(options, caller).await?)))
+    let (raft, gossip) = connect
+        .try_endpoints(async |_, channel| {
+            Ok((
+                fetch_raft_members(options, channel.clone()).await?,
+                fetch_gossip_members(options, channel).await?,
+            ))
+        })
         .await?;
-    if heard.is_none() {
+    if gossip.is_none() {
         remark("this node does not gossip; set [gossip] listen to see which nodes are there");
     }
-    Ok(options.output.rows(&joined(raft, heard.unwrap_or_default()))?)
+    Ok(options.output.rows(&merge_rows(raft, gossip.unwrap_or_default()))?)
 }
 
-async fn raft(options: &Options, caller: Caller) -> Result<Vec<(String, Raft)>> {
+async fn fetch_raft_members(options: &Options, channel: AuthChannel) -> Result<Vec<(String, RaftInfo)>> {
     let connect = &options.connect;
     let list = connect.request(MemberListRequest::default());
-    let list = ClusterClient::new(caller.clone()).member_list(list).await?.into_inner();
-    let status = MaintenanceClient::new(caller).status(connect.request(StatusRequest {})).await?.into_inner();
+    let list = ClusterClient::new(channel.clone()).member_list(list).await?.into_inner();
+    let status =
+        MaintenanceClient::new(channel).status(connect.request(StatusRequest {})).await?.into_inner();
     let role = |id: u64, learner: bool| match (id == status.leader, learner) {
         (true, _) => "leader",
         (_, true) => "learner",
@@ -97,42 +104,42 @@ async fn raft(options: &Options, caller: Caller) -> Result<Vec<(String, Raft)>> 
     let members = list.members.into_iter().map(|member| {
         let role = role(member.id, member.is_learner);
         let raft =
-            Raft { id: member.id, role, peer_urls: member.peer_ur_ls, client_urls: member.client_ur_ls };
+            RaftInfo { id: member.id, role, peer_urls: member.peer_ur_ls, client_urls: member.client_ur_ls };
         (member.name, raft)
     });
     Ok(members.collect())
 }
 
-/// `None`: the node does not gossip.
-async fn heard(options: &Options, caller: Caller) -> Result<Option<Vec<Member>>> {
-    match GossipClient::new(caller).members(options.connect.request(MembersRequest {})).await {
-        Ok(answer) => Ok(Some(answer.into_inner().members)),
+/// Returns `None` if the node has gossip disabled.
+async fn fetch_gossip_members(options: &Options, channel: AuthChannel) -> Result<Option<Vec<Member>>> {
+    match GossipClient::new(channel).members(options.connect.request(MembersRequest {})).await {
+        Ok(response) => Ok(Some(response.into_inner().members)),
         Err(status) if status.code() == Code::Unimplemented => Ok(None),
         Err(status) => Err(status.into()),
     }
 }
 
-/// One row for each machine: a server that gossips has one name in both.
-fn joined(raft: Vec<(String, Raft)>, heard: Vec<Member>) -> Vec<MemberRow> {
+/// Merges both lists by name into one row per node.
+fn merge_rows(raft: Vec<(String, RaftInfo)>, gossip: Vec<Member>) -> Vec<MemberRow> {
     let now_ms = now_ms();
     let mut rows: BTreeMap<String, MemberRow> = BTreeMap::new();
     for (name, raft) in raft {
         rows.insert(name.clone(), MemberRow { name, raft: Some(raft), gossip: None, now_ms });
     }
-    for member in heard {
-        // Who has not told its name yet is known by its address.
+    for member in gossip {
+        // A member whose metadata has not arrived yet is listed by address.
         let name = if member.name.is_empty() { member.address.clone() } else { member.name.clone() };
         let row =
             rows.entry(name.clone()).or_insert_with(|| MemberRow { name, now_ms, ..MemberRow::default() });
-        row.gossip = Some(of(member));
+        row.gossip = Some(gossip_info(member));
     }
     rows.into_values().collect()
 }
 
-fn of(member: Member) -> Heard {
-    Heard {
+fn gossip_info(member: Member) -> GossipInfo {
+    GossipInfo {
         id: member.id,
-        state: words(member.state()),
+        state: state_name(member.state()),
         address: member.address,
         generation: member.generation,
         since_ms: member.since_ms,
@@ -142,8 +149,7 @@ fn of(member: Member) -> Heard {
     }
 }
 
-/// A state in one word.
-pub(super) fn words(state: State) -> &'static str {
+pub(super) fn state_name(state: State) -> &'static str {
     match state {
         State::Unspecified => "unknown",
         State::Alive => "alive",
@@ -153,7 +159,7 @@ pub(super) fn words(state: State) -> &'static str {
     }
 }
 
-/// How long ago, in its largest unit.
+/// Formats an age in its largest whole unit.
 fn age(ms: u64) -> String {
     match ms / 1_000 {
         s @ 0..60 => format!("{s}s"),
@@ -177,14 +183,14 @@ mod tests {
     }
 
     #[test]
-    fn machine_that_both_know_is_one_row_and_each_other_has_its_own() {
+    fn raft_and_gossip_members_merge_by_name() {
         let raft =
-            |id| Raft { id, role: "voter", peer_urls: vec![], client_urls: vec!["http://c".to_owned()] };
+            |id| RaftInfo { id, role: "voter", peer_urls: vec![], client_urls: vec!["http://c".to_owned()] };
         let raft = vec![("db1".to_owned(), raft(1)), ("db2".to_owned(), raft(2))];
-        let rows = joined(raft, vec![member("db1", "a:1"), member("web1", "b:1"), member("", "c:1")]);
-        let shown: Vec<_> = rows.iter().map(|row| row.cells().join(" ")).collect();
+        let rows = merge_rows(raft, vec![member("db1", "a:1"), member("web1", "b:1"), member("", "c:1")]);
+        let lines: Vec<_> = rows.iter().map(|row| row.cells().join(" ")).collect();
         assert_eq!(
-            shown,
+            lines,
             [
                 "c:1 - alive - c:1 - - -",
                 "db1 voter alive - a:1 - - http://c",
@@ -195,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn age_is_in_the_largest_unit_that_is_not_zero() {
+    fn age_uses_largest_whole_unit() {
         assert_eq!([0, 59_999, 60_000, 7_200_000, 172_800_000].map(age), ["0s", "59s", "1m", "2h", "2d"]);
     }
 }

@@ -1,4 +1,4 @@
-//! `chainfire services`: what is registered, and what of it may be called.
+//! `chainfire services`: lists registered services and the availability of their instances.
 
 use anyhow::Result;
 use chainfire_client::Registry;

@@ -1,4 +1,5 @@
-//! `chainfire snapshot`: copies of everything, out of a cluster that runs and into one that does not yet.
+//! `chainfire snapshot`: saves a snapshot of a running cluster, verifies one, or restores one into a new
+//! cluster.
 
 use std::{
     cell::Cell,
@@ -11,7 +12,7 @@ use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use photon_runtime::{
     WholeFile,
-    operator::{told, unless_ended},
+    operator::{cancel_on_signal, with_progress},
     output::{Row, remark},
 };
 
@@ -35,8 +36,8 @@ pub(crate) enum Snapshot {
         /// Snapshot file.
         file: PathBuf,
     },
-    /// Create a node's data directory for a new cluster from a snapshot. Before starting the nodes, run it once per initial member, with
-    /// the same file and member list.
+    /// Create a node's data directory for a new cluster from a snapshot. Before starting the nodes, run it
+    /// once per initial member, with the same file and member list.
     Restore {
         #[command(flatten)]
         args: restore::Args,
@@ -53,33 +54,35 @@ impl Row for Summary {
     }
 }
 
-pub(super) async fn run(verb: Snapshot, options: &Options) -> Result<()> {
-    match verb {
+pub(super) async fn run(command: Snapshot, options: &Options) -> Result<()> {
+    match command {
         Snapshot::Save { file } => save(&file, &options.connect).await,
         Snapshot::Status { file } => {
-            let found = File::open(&file).map_err(FileError::from).and_then(summarize);
-            let found = found.with_context(|| format!("{} cannot be restored", file.display()))?;
-            Ok(options.output.row(&found)?)
+            let summary = File::open(&file).map_err(FileError::from).and_then(summarize);
+            let summary = summary.with_context(|| format!("{} cannot be restored", file.display()))?;
+            Ok(options.output.row(&summary)?)
         }
         Snapshot::Restore { args, choices } => {
-            let Restored { folder, bytes, revision } = restore::restore_with(&args, choices)?;
-            let folder = folder.display();
-            remark(&format!("restored {bytes} bytes into {folder}; the cluster is at revision {revision}"));
+            let Restored { folder: dir, bytes, revision } = restore::restore_with(&args, choices)?;
+            let dir = dir.display();
+            remark(&format!("restored {bytes} bytes into {dir}; the cluster is at revision {revision}"));
             Ok(())
         }
     }
 }
 
 async fn save(file: &Path, connect: &Connect) -> Result<()> {
-    let saved = unless_ended(write(file, connect)).await.map_err(anyhow::Error::from).flatten();
+    let result =
+        cancel_on_signal(download_with_retry(file, connect)).await.map_err(anyhow::Error::from).flatten();
     let Summary { revision, total_keys, bytes } =
-        saved.with_context(|| format!("no snapshot was saved into {}", file.display()))?;
+        result.with_context(|| format!("no snapshot was saved into {}", file.display()))?;
     remark(&format!("saved {bytes} bytes: revision {revision}, {total_keys} keys in all"));
     Ok(())
 }
 
-/// Starts again once if the stream breaks. A node that has met damage refuses the second request, so another serves it.
-async fn write(file: &Path, connect: &Connect) -> Result<Summary> {
+/// Retries once if the stream breaks. A node that has detected corruption rejects the second request, so
+/// another node serves it.
+async fn download_with_retry(file: &Path, connect: &Connect) -> Result<Summary> {
     let client = connect.client()?;
     match download(file, client.snapshot().await?).await {
         Err(error) if matches!(error.downcast_ref(), Some(chainfire_client::Error::Unavailable { .. })) => {
@@ -90,25 +93,25 @@ async fn write(file: &Path, connect: &Connect) -> Result<Summary> {
     download(file, client.snapshot().await?).await
 }
 
-/// What is half there is never under the file's name, and is gone when this fails.
-async fn download(file: &Path, mut pieces: chainfire_client::Snapshot) -> Result<Summary> {
-    let cannot = || format!("cannot write {}", file.display());
-    let whole = WholeFile::create(file).with_context(cannot)?;
-    let mut out = whole.file()?;
-    let saved = Cell::new(0);
+/// Writes the file atomically. A partial download is deleted on failure.
+async fn download(file: &Path, mut chunks: chainfire_client::Snapshot) -> Result<Summary> {
+    let write_error = || format!("cannot write {}", file.display());
+    let atomic_file = WholeFile::create(file).with_context(write_error)?;
+    let mut out = atomic_file.file()?;
+    let saved_bytes = Cell::new(0);
     let save = async {
-        while let Some(piece) = pieces.next().await? {
-            out.write_all(&piece)?;
-            saved.set(saved.get() + piece.len());
+        while let Some(chunk) = chunks.next().await? {
+            out.write_all(&chunk)?;
+            saved_bytes.set(saved_bytes.get() + chunk.len());
         }
         anyhow::Ok(())
     };
-    let words = || match saved.get() {
+    let progress_message = || match saved_bytes.get() {
         0 => "waiting for the node to prepare the snapshot".to_owned(),
         bytes => format!("saved {} MiB so far", bytes >> 20),
     };
-    told(save, words).await?;
-    let summary = summarize(whole.file()?)?;
-    whole.finish().with_context(cannot)?;
+    with_progress(save, progress_message).await?;
+    let summary = summarize(atomic_file.file()?)?;
+    atomic_file.finish().with_context(write_error)?;
     Ok(summary)
 }

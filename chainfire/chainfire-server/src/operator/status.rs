@@ -1,6 +1,7 @@
-//! `chainfire status`: how each member of the cluster is, as it says itself.
+//! `chainfire status`: shows each member's self-reported status.
 //!
-//! The members are what the first node that answers knows; that is there also when nobody leads, which is when people ask.
+//! The member list is a serializable read from the first node that responds, so the command also works
+//! without a leader.
 
 use anyhow::{Context as _, Result};
 use chainfire_proto::etcdserverpb::{
@@ -8,10 +9,10 @@ use chainfire_proto::etcdserverpb::{
     maintenance_client::MaintenanceClient,
 };
 use futures::future::join_all;
-use photon_runtime::{operator::told, output::Row};
+use photon_runtime::{operator::with_progress, output::Row};
 use serde::Serialize;
 
-use super::{Options, connect::Caller, failure::Unwell};
+use super::{Options, connect::AuthChannel, failure::UnhealthyMembers};
 use crate::service::maintenance::QUARANTINED;
 
 /// One member.
@@ -20,26 +21,26 @@ struct StatusRow {
     name: String,
     id: u64,
     role: &'static str,
-    /// `None`: it did not answer.
+    /// `None` if the member did not respond.
     #[serde(flatten)]
-    told: Option<MemberFigures>,
-    /// Alarms of its own.
+    stats: Option<MemberStats>,
+    /// Alarms raised for this member.
     alarms: Vec<String>,
-    /// Why its rows are not trusted.
+    /// The reason why the member is quarantined, if it is.
     quarantine: Option<String>,
-    /// Everything else that is wrong.
+    /// All other errors.
     errors: Vec<String>,
 }
 
-/// The figures of a member that answered.
+/// Statistics reported by a member.
 #[derive(Debug, Serialize)]
-struct MemberFigures {
-    /// Who leads, as it knows; 0: nobody.
+struct MemberStats {
+    /// The leader's ID according to this member, or 0 if it knows of none.
     leader: u64,
     term: u64,
-    /// Log entries that it has applied.
+    /// The applied log index.
     applied: u64,
-    /// Committed log entries, by the furthest member, that it has not applied.
+    /// Number of entries by which the applied index trails the highest commit index of any member.
     lag: u64,
     db_bytes: u64,
     db_bytes_in_use: u64,
@@ -50,15 +51,14 @@ impl Row for StatusRow {
         &["NAME", "ROLE", "TERM", "APPLIED", "LAG", "DB-SIZE", "ALARMS", "QUARANTINE", "ERRORS"];
 
     fn cells(&self) -> Vec<String> {
-        let figure =
-            |figure: fn(&MemberFigures) -> String| self.told.as_ref().map(figure).unwrap_or_default();
+        let stat = |stat: fn(&MemberStats) -> String| self.stats.as_ref().map(stat).unwrap_or_default();
         let cells = vec![
             self.name.clone(),
             self.role.to_owned(),
-            figure(|told| told.term.to_string()),
-            figure(|told| told.applied.to_string()),
-            figure(|told| told.lag.to_string()),
-            figure(|told| mebibytes(told.db_bytes)),
+            stat(|stats| stats.term.to_string()),
+            stat(|stats| stats.applied.to_string()),
+            stat(|stats| stats.lag.to_string()),
+            stat(|stats| mebibytes(stats.db_bytes)),
             self.alarms.join(","),
             self.quarantine.clone().unwrap_or_default(),
             self.errors.join("; "),
@@ -67,56 +67,58 @@ impl Row for StatusRow {
     }
 }
 
-/// Shows all members; fails if anything is wrong with one.
+/// Prints all members. Fails if any of them is unhealthy.
 pub(super) async fn run(options: &Options) -> Result<()> {
-    let members = options.connect.first(async |_, caller| members(options, caller).await).await?;
-    let asking = join_all(members.iter().map(|member| ask(options, member)));
-    let answers = told(asking, || "not all members have answered yet".to_owned()).await;
-    let rows = rows(members, answers);
+    let members = options.connect.try_endpoints(async |_, channel| members(options, channel).await).await?;
+    let requests = join_all(members.iter().map(|member| fetch_status(options, member)));
+    let responses = with_progress(requests, || "not all members have answered yet".to_owned()).await;
+    let rows = rows(members, responses);
     options.output.rows(&rows)?;
-    let unwell: Vec<_> = rows.iter().filter(|row| !row.is_well()).map(|row| row.name.as_str()).collect();
-    if unwell.is_empty() { Ok(()) } else { Err(Unwell(unwell.join(", ")).into()) }
+    let unhealthy: Vec<_> =
+        rows.iter().filter(|row| !row.is_healthy()).map(|row| row.name.as_str()).collect();
+    if unhealthy.is_empty() { Ok(()) } else { Err(UnhealthyMembers(unhealthy.join(", ")).into()) }
 }
 
-async fn members(options: &Options, caller: Caller) -> Result<Vec<Member>> {
+async fn members(options: &Options, channel: AuthChannel) -> Result<Vec<Member>> {
     let list = options.connect.request(MemberListRequest { linearizable: false });
-    Ok(ClusterClient::new(caller).member_list(list).await?.into_inner().members)
+    Ok(ClusterClient::new(channel).member_list(list).await?.into_inner().members)
 }
 
-async fn ask(options: &Options, member: &Member) -> Result<StatusResponse> {
+async fn fetch_status(options: &Options, member: &Member) -> Result<StatusResponse> {
     let url = member.client_ur_ls.first().context("it has not been started yet")?;
-    let mut node = MaintenanceClient::new(options.connect.caller(url)?);
+    let mut node = MaintenanceClient::new(options.connect.auth_channel(url)?);
     match node.status(options.connect.request(StatusRequest {})).await {
         Ok(status) => Ok(status.into_inner()),
         Err(status) => {
-            Err(options.connect.failed(&status)?).with_context(|| format!("{url} does not answer"))
+            Err(options.connect.explain_status(&status)?).with_context(|| format!("{url} does not answer"))
         }
     }
 }
 
-fn rows(members: Vec<Member>, answers: Vec<Result<StatusResponse>>) -> Vec<StatusRow> {
-    let committed = answers.iter().flatten().map(|status| status.raft_index).max().unwrap_or_default();
-    let row = |(member, answer): (Member, Result<StatusResponse>)| match answer {
-        Ok(status) => StatusRow::of(member, status, committed),
-        Err(error) => StatusRow::silent(member, &error),
+fn rows(members: Vec<Member>, responses: Vec<Result<StatusResponse>>) -> Vec<StatusRow> {
+    let committed = responses.iter().flatten().map(|status| status.raft_index).max().unwrap_or_default();
+    let row = |(member, response): (Member, Result<StatusResponse>)| match response {
+        Ok(status) => StatusRow::from_status(member, status, committed),
+        Err(error) => StatusRow::unreachable(member, &error),
     };
-    members.into_iter().zip(answers).map(row).collect()
+    members.into_iter().zip(responses).map(row).collect()
 }
 
 impl StatusRow {
-    fn silent(member: Member, error: &anyhow::Error) -> Self {
+    fn unreachable(member: Member, error: &anyhow::Error) -> Self {
         let role = if member.is_learner { "learner" } else { "voter" };
-        let (alarms, errors) = (Vec::new(), vec![format!("{error:#}")]);
-        Self { name: member.name, id: member.id, role, told: None, alarms, quarantine: None, errors }
+        let alarms = Vec::new();
+        let errors = vec![format!("{error:#}")];
+        Self { name: member.name, id: member.id, role, stats: None, alarms, quarantine: None, errors }
     }
 
-    fn of(member: Member, status: StatusResponse, committed: u64) -> Self {
+    fn from_status(member: Member, status: StatusResponse, committed: u64) -> Self {
         let role = match status.leader == member.id {
             true => "leader",
             false if status.is_learner => "learner",
             false => "voter",
         };
-        let told = MemberFigures {
+        let stats = MemberStats {
             leader: status.leader,
             term: status.raft_term,
             applied: status.raft_applied_index,
@@ -124,17 +126,21 @@ impl StatusRow {
             db_bytes: status.db_size.unsigned_abs(),
             db_bytes_in_use: status.db_size_in_use.unsigned_abs(),
         };
-        let (name, id, told) = (member.name, member.id, Some(told));
-        let mut row = Self { name, id, role, told, alarms: Vec::new(), quarantine: None, errors: Vec::new() };
-        status.errors.into_iter().for_each(|error| row.add(error));
+        let name = member.name;
+        let id = member.id;
+        let stats = Some(stats);
+        let mut row =
+            Self { name, id, role, stats, alarms: Vec::new(), quarantine: None, errors: Vec::new() };
+        status.errors.into_iter().for_each(|error| row.add_error(error));
         row
     }
 
-    /// Sorts what a node says is wrong: it names the alarms of all members.
-    fn add(&mut self, error: String) {
+    /// Classifies a reported error. Every node reports all members' alarms, so those of other members are
+    /// skipped.
+    fn add_error(&mut self, error: String) {
         if let Some(reason) = error.strip_prefix(QUARANTINED) {
             self.quarantine = Some(reason.to_owned());
-        } else if let Some((member, alarm)) = alarm(&error) {
+        } else if let Some((member, alarm)) = parse_alarm(&error) {
             if member == self.id {
                 self.alarms.push(alarm.to_owned());
             }
@@ -143,13 +149,13 @@ impl StatusRow {
         }
     }
 
-    fn is_well(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         self.alarms.is_empty() && self.quarantine.is_none() && self.errors.is_empty()
     }
 }
 
-/// Whose alarm it is, and which, in etcd's notation: `memberID:7 alarm:NOSPACE`.
-fn alarm(error: &str) -> Option<(u64, &str)> {
+/// Parses etcd's notation `memberID:7 alarm:NOSPACE` into a member ID and alarm name.
+fn parse_alarm(error: &str) -> Option<(u64, &str)> {
     let (member, alarm) = error.strip_prefix("memberID:")?.split_once(" alarm:")?;
     Some((member.parse().ok()?, alarm.trim()))
 }
@@ -166,9 +172,9 @@ mod tests {
 
     use super::*;
 
-    /// A command line without a verb.
+    /// A command line without a subcommand.
     #[derive(Debug, Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         options: Options,
     }
@@ -190,37 +196,37 @@ mod tests {
     }
 
     #[test]
-    fn each_member_is_a_row_with_its_own_troubles_and_those_of_nobody_else() {
+    fn each_row_shows_only_its_members_problems() {
         let full = "memberID:2 alarm:NOSPACE ";
         let quarantined = format!("{QUARANTINED}its rows differ");
-        let answers = vec![
+        let responses = vec![
             Ok(status(40, &[full])),
             Ok(status(37, &[full, &quarantined])),
             Err(anyhow::anyhow!("https://db3:2379 does not answer")),
         ];
-        let rows = rows((1..=3).map(member).collect(), answers);
-        let shown: Vec<_> = rows.iter().map(|row| row.cells().join(" | ")).collect();
+        let rows = rows((1..=3).map(member).collect(), responses);
+        let lines: Vec<_> = rows.iter().map(|row| row.cells().join(" | ")).collect();
         assert_eq!(
-            shown,
+            lines,
             [
                 "db1 | leader | 3 | 40 | 0 | 1.5 MiB | - | - | -",
                 "db2 | voter | 3 | 37 | 3 | 1.5 MiB | NOSPACE | its rows differ | -",
                 "db3 | voter | - | - | - | - | - | - | https://db3:2379 does not answer",
             ]
         );
-        assert_eq!(rows.iter().map(StatusRow::is_well).collect::<Vec<_>>(), [true, false, false]);
+        assert_eq!(rows.iter().map(StatusRow::is_healthy).collect::<Vec<_>>(), [true, false, false]);
     }
 
     #[tokio::test]
-    async fn why_a_member_does_not_answer_is_told_in_words() {
-        // Nobody listens at its address, and nobody else gets it.
-        let silent = TcpSocket::new_v4().unwrap();
-        silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let url = format!("http://{}", silent.local_addr().unwrap());
-        let Line { options } = Line::parse_from(["chainfire", "--endpoints", &url]);
+    async fn unreachable_member_shows_readable_reason() {
+        // Bind without listening, to reserve a port that refuses connections.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let url = format!("http://{}", socket.local_addr().unwrap());
+        let TestCli { options } = TestCli::parse_from(["chainfire", "--endpoints", &url]);
         let member = Member { client_ur_ls: vec![url.clone()], ..member(3) };
-        let answer = ask(&options, &member).await;
-        let why = "does not answer: nothing is listening there (connection refused)";
-        assert_eq!(rows(vec![member], vec![answer])[0].errors, [format!("{url} {why}")]);
+        let response = fetch_status(&options, &member).await;
+        let reason = "does not answer: nothing is listening there (connection refused)";
+        assert_eq!(rows(vec![member], vec![response])[0].errors, [format!("{url} {reason}")]);
     }
 }

@@ -1,6 +1,7 @@
-//! `Auth`: users, roles, and tokens for those who show their password.
+//! The `Auth` service: users, roles and password authentication.
 //!
-//! Passwords are hashed here, slowly and a few at a time, and only hashes go into the log.
+//! Passwords are hashed here, with limited concurrency because hashing is slow. Only hashes are written to
+//! the log.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -32,7 +33,7 @@ use crate::{
 };
 
 impl Api {
-    /// Has a change of users or roles done; returns the header of its answer.
+    /// Commits a change to users or roles and returns the response header.
     async fn change_auth(
         &self,
         caller: Caller,
@@ -44,41 +45,45 @@ impl Api {
         }
     }
 
-    /// Does something with a password that takes a good part of a second.
-    async fn with_password<T: Send + 'static>(
+    /// Runs a slow password hash operation on the blocking pool, with limited concurrency.
+    async fn run_password_hashing<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let place = self.passwords.enter_owned();
-        let place = place.map_err(|_busy| status::refused(refusal::TOO_MANY_REQUESTS))?;
-        let done = tokio::task::spawn_blocking(move || {
-            let done = work();
-            drop(place);
-            done
+        let permit = self.passwords.enter_owned();
+        let permit = permit.map_err(|_busy| status::refused(refusal::TOO_MANY_REQUESTS))?;
+        let task = tokio::task::spawn_blocking(move || {
+            let output = work();
+            drop(permit);
+            output
         });
-        done.await.map_err(|_stopped| status::refused(refusal::STOPPED))
+        task.await.map_err(|_stopped| status::refused(refusal::STOPPED))
     }
 
-    /// What is kept of a password. etcd's clients may bring the hash themselves, in base64.
+    /// Returns the hash to store for a password. etcd clients may instead supply the hash in base64.
     async fn password_hash(&self, password: String, hashed: &str) -> Result<String, Status> {
         if !hashed.is_empty() {
             return tokens::decode_hash(hashed)
                 .ok_or_else(|| status::refused(refusal::INVALID_AUTH_MANAGEMENT));
         }
-        let hash = self.with_password(move || hash_password(&password)).await?;
+        let hash = self.run_password_hashing(move || hash_password(&password)).await?;
         hash.map_err(|error| status::storage(&error))
     }
 
-    /// Who asks about users and roles, once this replica knows all of them. What they may ask is for the caller to decide.
-    async fn auth_reader<T>(&self, request: &Request<T>) -> Result<(Caller, Option<ResponseHeader>), Status> {
+    /// Performs a read index and authenticates a request that reads users or roles. Does not check
+    /// permissions.
+    async fn begin_auth_read<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<(Caller, Option<ResponseHeader>), Status> {
         self.read_index().await?;
         let caller = self.caller(request)?;
         Ok((caller, Some(self.header_now())))
     }
 }
 
-/// What the role of root allows, whatever was granted to it.
-fn everything() -> Permission {
+/// The root role's effective permission, regardless of its grants.
+fn full_access() -> Permission {
     Permission { perm_type: Type::Readwrite.into(), key: Bytes::new(), range_end: vec![0].into() }
 }
 
@@ -107,9 +112,10 @@ impl AuthService for Api {
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
         self.read_index().await?;
-        self.administrator(&request)?;
+        self.require_admin(&request)?;
         let auth = self.auth()?;
-        let (header, enabled) = (Some(self.header_now()), auth.enabled());
+        let header = Some(self.header_now());
+        let enabled = auth.enabled();
         // etcd counts from 1.
         Ok(Response::new(AuthStatusResponse { header, enabled, auth_revision: auth.revision().max(1) }))
     }
@@ -121,9 +127,9 @@ impl AuthService for Api {
         self.read_index().await?;
         let AuthenticateRequest { name, password } = request.into_inner();
         let auth = self.auth()?;
-        let token = self.with_password(move || {
+        let token = self.run_password_hashing(move || {
             auth.authenticate(&name, &password)?;
-            // A restored store has no key for tokens until somebody leads.
+            // A restored store has no token signing key until a leader is elected.
             tokens::issue(&auth, &name).ok_or(refusal::NO_LEADER)
         });
         let token = token.await?.map_err(status::refused)?;
@@ -134,7 +140,7 @@ impl AuthService for Api {
         &self,
         request: Request<AuthUserAddRequest>,
     ) -> Result<Response<AuthUserAddResponse>, Status> {
-        let caller = self.administrator(&request)?;
+        let caller = self.require_admin(&request)?;
         let mut user = request.into_inner();
         let password = std::mem::take(&mut user.password);
         user.hashed_password = match user.options.is_some_and(|options| options.no_password) {
@@ -150,9 +156,10 @@ impl AuthService for Api {
         &self,
         request: Request<AuthUserGetRequest>,
     ) -> Result<Response<AuthUserGetResponse>, Status> {
-        let (caller, header) = self.auth_reader(&request).await?;
-        let (auth, name) = (self.auth()?, request.into_inner().name);
-        // Everybody may know what they may do.
+        let (caller, header) = self.begin_auth_read(&request).await?;
+        let auth = self.auth()?;
+        let name = request.into_inner().name;
+        // Users may read their own roles.
         if name != caller.user || name.is_empty() {
             auth.may_administer(&caller).map_err(status::refused)?;
         }
@@ -164,7 +171,7 @@ impl AuthService for Api {
         &self,
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
-        let (caller, header) = self.auth_reader(&request).await?;
+        let (caller, header) = self.begin_auth_read(&request).await?;
         let auth = self.auth()?;
         auth.may_administer(&caller).map_err(status::refused)?;
         Ok(Response::new(AuthUserListResponse { header, users: auth.users().map(str::to_owned).collect() }))
@@ -183,7 +190,7 @@ impl AuthService for Api {
         &self,
         request: Request<AuthUserChangePasswordRequest>,
     ) -> Result<Response<AuthUserChangePasswordResponse>, Status> {
-        let caller = self.administrator(&request)?;
+        let caller = self.require_admin(&request)?;
         let mut change = request.into_inner();
         let password = std::mem::take(&mut change.password);
         change.hashed_password = self.password_hash(password, &change.hashed_password).await?;
@@ -222,14 +229,15 @@ impl AuthService for Api {
         &self,
         request: Request<AuthRoleGetRequest>,
     ) -> Result<Response<AuthRoleGetResponse>, Status> {
-        let (caller, header) = self.auth_reader(&request).await?;
-        let (auth, role) = (self.auth()?, request.into_inner().role);
-        // Everybody may know what their roles allow.
+        let (caller, header) = self.begin_auth_read(&request).await?;
+        let auth = self.auth()?;
+        let role = request.into_inner().role;
+        // Users may read the permissions of their own roles.
         if !auth.roles_of(&caller.user).is_ok_and(|roles| roles.contains(&role)) {
             auth.may_administer(&caller).map_err(status::refused)?;
         }
-        let granted = auth.permissions_of(&role).map_err(status::refused)?;
-        let perm = if role == ROOT { vec![everything()] } else { granted.to_vec() };
+        let permissions = auth.permissions_of(&role).map_err(status::refused)?;
+        let perm = if role == ROOT { vec![full_access()] } else { permissions.to_vec() };
         Ok(Response::new(AuthRoleGetResponse { header, perm }))
     }
 
@@ -237,7 +245,7 @@ impl AuthService for Api {
         &self,
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
-        let (caller, header) = self.auth_reader(&request).await?;
+        let (caller, header) = self.begin_auth_read(&request).await?;
         let auth = self.auth()?;
         auth.may_administer(&caller).map_err(status::refused)?;
         Ok(Response::new(AuthRoleListResponse { header, roles: auth.roles().map(str::to_owned).collect() }))

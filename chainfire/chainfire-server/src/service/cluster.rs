@@ -1,7 +1,7 @@
-//! `Cluster`: who belongs to the cluster. Changes are the leader's; at another node they are passed on to it.
+//! The `Cluster` service: Raft membership. Followers forward changes to the leader.
 //!
-//! A node that is added gets its vote once it has caught up and not before, whatever was asked: a voter that is not there
-//! yet could cost the cluster its quorum. So `member add` answers with a learner, and the leader promotes it when it can.
+//! A new member always starts as a learner, because a voter that is not running yet could cost the cluster
+//! its quorum. `member add` therefore returns a learner, and the leader promotes it once it has caught up.
 
 use std::{future::Future, time::Duration};
 
@@ -34,14 +34,14 @@ const NOT_IN_SYNC: Refusal = refusal(
 );
 const UNHEALTHY: Refusal = refusal(Code::Unavailable, "etcdserver: unhealthy cluster");
 
-/// How long a learner that should have caught up already may take.
+/// How long an explicit promotion waits for the learner to catch up.
 const PROMOTE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a new node may take to be started and to catch up, a whole snapshot included.
+/// How long a new member has to start and catch up, including a snapshot transfer.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3_600);
-/// How long a node that led waits to hear who does.
+/// How long a deposed leader waits to learn who the new leader is.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a change is passed on again, where leadership has changed under it.
-const PASSES_MAX: usize = 3;
+/// Maximum number of attempts when leadership changes during a request.
+const ATTEMPTS_MAX: usize = 3;
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -49,38 +49,38 @@ impl Cluster for Api {
         &self,
         request: Request<MemberAddRequest>,
     ) -> Result<Response<MemberAddResponse>, Status> {
-        self.administrator(&request)?;
+        self.require_admin(&request)?;
         let request = request.into_inner();
-        let passed = request.clone();
-        let pass = move |leader| {
-            let passed = passed.clone();
-            async move { ClusterClient::new(leader).member_add(passed).await }
+        let forwarded_request = request.clone();
+        let forward = move |leader| {
+            let forwarded_request = forwarded_request.clone();
+            async move { ClusterClient::new(leader).member_add(forwarded_request).await }
         };
-        self.at_leader(pass, || self.add(&request)).await.map(Response::new)
+        self.apply_or_forward(forward, || self.add(&request)).await.map(Response::new)
     }
 
     async fn member_remove(
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        self.administrator(&request)?;
+        self.require_admin(&request)?;
         let request = request.into_inner();
-        let pass = move |leader| async move { ClusterClient::new(leader).member_remove(request).await };
-        self.at_leader(pass, || self.remove(request.id)).await.map(Response::new)
+        let forward = move |leader| async move { ClusterClient::new(leader).member_remove(request).await };
+        self.apply_or_forward(forward, || self.remove(request.id)).await.map(Response::new)
     }
 
     async fn member_update(
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        self.administrator(&request)?;
+        self.require_admin(&request)?;
         let request = request.into_inner();
-        let passed = request.clone();
-        let pass = move |leader| {
-            let passed = passed.clone();
-            async move { ClusterClient::new(leader).member_update(passed).await }
+        let forwarded_request = request.clone();
+        let forward = move |leader| {
+            let forwarded_request = forwarded_request.clone();
+            async move { ClusterClient::new(leader).member_update(forwarded_request).await }
         };
-        self.at_leader(pass, || self.update(&request)).await.map(Response::new)
+        self.apply_or_forward(forward, || self.update(&request)).await.map(Response::new)
     }
 
     async fn member_list(
@@ -99,52 +99,53 @@ impl Cluster for Api {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        self.administrator(&request)?;
+        self.require_admin(&request)?;
         let request = request.into_inner();
-        let pass = move |leader| async move { ClusterClient::new(leader).member_promote(request).await };
-        self.at_leader(pass, || self.promote(request.id)).await.map(Response::new)
+        let forward = move |leader| async move { ClusterClient::new(leader).member_promote(request).await };
+        self.apply_or_forward(forward, || self.promote(request.id)).await.map(Response::new)
     }
 }
 
 impl Api {
-    /// Does a change here, where this node leads, or passes it on. Only what surely did not happen is tried again.
-    async fn at_leader<T, Pass, Here>(
+    /// Applies a change locally if this node is the leader, or forwards it. Retries only if the change was
+    /// definitely not made.
+    async fn apply_or_forward<T, Pass, Here>(
         &self,
-        pass: impl Fn(Channel) -> Pass,
-        here: impl Fn() -> Here,
+        forward: impl Fn(Channel) -> Pass,
+        apply_locally: impl Fn() -> Here,
     ) -> Result<T, Status>
     where
         Pass: Future<Output = Result<Response<T>, Status>>,
         Here: Future<Output = Result<T, ChangeFailed>>,
     {
-        for _ in 0..PASSES_MAX {
+        for _ in 0..ATTEMPTS_MAX {
             if let Some(leader) = self.leader()? {
-                return pass(leader).await.map(Response::into_inner);
+                return forward(leader).await.map(Response::into_inner);
             }
-            match here().await {
-                Err(ChangeFailed::NotLeader) => self.another_leads().await?,
-                Err(ChangeFailed::Told(status)) => return Err(status),
-                Ok(done) => return Ok(done),
+            match apply_locally().await {
+                Err(ChangeFailed::NotLeader) => self.wait_for_new_leader().await?,
+                Err(ChangeFailed::Other(status)) => return Err(status),
+                Ok(response) => return Ok(response),
             }
         }
         Err(status::refused(refusal::NO_LEADER))
     }
 
-    /// Waits until this node knows another one that leads: it was the leader a moment ago.
-    async fn another_leads(&self) -> Result<(), Status> {
+    /// Waits until another node is known as the leader, after this one was deposed.
+    async fn wait_for_new_leader(&self) -> Result<(), Status> {
         let mut leadership = self.leadership.clone();
-        let known = leadership.wait_for(|known| known.role != Role::Leader && known.leader.is_some());
-        let known = timeout(SUCCESSOR_TIMEOUT, known).await;
-        known.map(drop).map_err(|_late| status::refused(refusal::NO_LEADER))
+        let new_leader = leadership.wait_for(|state| state.role != Role::Leader && state.leader.is_some());
+        let result = timeout(SUCCESSOR_TIMEOUT, new_leader).await;
+        result.map(drop).map_err(|_elapsed| status::refused(refusal::NO_LEADER))
     }
 
     async fn add(&self, request: &MemberAddRequest) -> Result<MemberAddResponse, ChangeFailed> {
         let url = self.peer_url(&request.peer_ur_ls)?;
-        let known = self.hosted.group.status().members;
-        if known.iter().any(|member| member.endpoint == url) {
+        let raft_members = self.hosted.group.status().members;
+        if raft_members.iter().any(|member| member.endpoint == url) {
             return Err(URLS_EXIST.into());
         }
-        let id = new_id(&known);
+        let id = new_id(&raft_members);
         self.hosted.group.add_learner(id, url).await?;
         if !request.is_learner {
             self.promote_later(id);
@@ -154,7 +155,8 @@ impl Api {
         Ok(MemberAddResponse { header: Some(self.header_now()), member, members })
     }
 
-    /// Gives a node its vote when it has caught up, while this node leads.
+    /// Spawns a task that promotes a learner once it has caught up, provided that this node is still the
+    /// leader.
     fn promote_later(&self, id: u64) {
         let group = self.hosted.group.clone();
         let promotion = async move {
@@ -170,7 +172,7 @@ impl Api {
 
     async fn remove(&self, id: u64) -> Result<MemberRemoveResponse, ChangeFailed> {
         self.hosted.group.remove(id).await?;
-        // What the node has said of itself goes as well; the member list leaves it out in any case.
+        // Also delete the member's attributes. This is best effort, because the member list ignores them.
         if let Err(status) =
             self.propose(Caller::default(), Proposal::ForgetMember(ForgetMember { id })).await
         {
@@ -181,8 +183,8 @@ impl Api {
 
     async fn update(&self, request: &MemberUpdateRequest) -> Result<MemberUpdateResponse, ChangeFailed> {
         let url = self.peer_url(&request.peer_ur_ls)?;
-        let known = self.hosted.group.status().members;
-        if known.iter().any(|member| member.endpoint == url && member.id != request.id) {
+        let raft_members = self.hosted.group.status().members;
+        if raft_members.iter().any(|member| member.endpoint == url && member.id != request.id) {
             return Err(URLS_EXIST.into());
         }
         self.hosted.group.set_endpoint(request.id, url).await?;
@@ -190,8 +192,8 @@ impl Api {
     }
 
     async fn promote(&self, id: u64) -> Result<MemberPromoteResponse, ChangeFailed> {
-        let known = self.hosted.group.status().members;
-        let member = known.iter().find(|member| member.id == id).ok_or(refusal::MEMBER_NOT_FOUND)?;
+        let raft_members = self.hosted.group.status().members;
+        let member = raft_members.iter().find(|member| member.id == id).ok_or(refusal::MEMBER_NOT_FOUND)?;
         if member.voter {
             return Err(NOT_LEARNER.into());
         }
@@ -202,7 +204,7 @@ impl Api {
         Ok(MemberPromoteResponse { header: Some(self.header_now()), members: self.members()? })
     }
 
-    /// The one URL of a member; peers have one address here.
+    /// Validates the peer URLs. ChainFire supports exactly one per member.
     fn peer_url(&self, urls: &[String]) -> Result<String, ChangeFailed> {
         match urls {
             [url] if is_dialable(url) => Ok(url.clone()),
@@ -210,57 +212,57 @@ impl Api {
         }
     }
 
-    /// The members, as this node knows them.
+    /// This node's view of the member list.
     fn members(&self) -> Result<Vec<Member>, Status> {
         let own = self.attributes();
-        let mut said = self.store.members().map_err(status::unreadable)?;
-        // The store may not have it yet.
-        said.retain(|member| member.id != own.id);
-        said.push(own);
+        let mut attributes = self.store.members().map_err(status::unreadable)?;
+        // This node's attributes may not be in the store yet.
+        attributes.retain(|member| member.id != own.id);
+        attributes.push(own);
         let members = self.hosted.group.status().members;
-        Ok(members.into_iter().map(|member| describe(member, &said)).collect())
+        Ok(members.into_iter().map(|member| describe(member, &attributes)).collect())
     }
 }
 
-fn describe(member: MemberStatus, said: &[MemberAttributes]) -> Member {
-    let own = said.iter().find(|said| said.id == member.id);
+fn describe(member: MemberStatus, attributes: &[MemberAttributes]) -> Member {
+    let entry = attributes.iter().find(|attributes| attributes.id == member.id);
     Member {
         id: member.id,
-        name: own.map(|own| own.name.clone()).unwrap_or_default(),
+        name: entry.map(|entry| entry.name.clone()).unwrap_or_default(),
         peer_ur_ls: vec![member.endpoint],
-        client_ur_ls: own.map(|own| own.client_urls.clone()).unwrap_or_default(),
+        client_ur_ls: entry.map(|entry| entry.client_urls.clone()).unwrap_or_default(),
         is_learner: !member.voter,
     }
 }
 
-/// An id that no node has had: they are never given twice, so it is drawn from so many that none ever comes again. A
-/// configuration file has room for 63 bits.
-fn new_id(known: &[MemberStatus]) -> u64 {
+/// Picks a random member ID. IDs must never be reused, which the size of the range makes negligibly likely.
+/// Only 63 bits are used, because configuration files hold signed integers.
+fn new_id(raft_members: &[MemberStatus]) -> u64 {
     loop {
         let id = rand::random::<u64>() >> 1;
-        if id != 0 && known.iter().all(|member| member.id != id) {
+        if id != 0 && raft_members.iter().all(|member| member.id != id) {
             return id;
         }
     }
 }
 
-/// Why a change was not made here.
+/// Why a local membership change failed.
 enum ChangeFailed {
-    /// Another node leads now. It did not happen.
+    /// This node lost leadership. The change was not made.
     NotLeader,
-    /// What the caller is told.
-    Told(Status),
+    /// An error to return to the client.
+    Other(Status),
 }
 
 impl From<Status> for ChangeFailed {
     fn from(status: Status) -> Self {
-        Self::Told(status)
+        Self::Other(status)
     }
 }
 
 impl From<Refusal> for ChangeFailed {
     fn from(refusal: Refusal) -> Self {
-        Self::Told(status::refused(refusal))
+        Self::Other(status::refused(refusal))
     }
 }
 

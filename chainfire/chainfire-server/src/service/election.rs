@@ -1,4 +1,4 @@
-//! `Election`: one leader at a time, for as long as its lease lives, and those who want to know who it is.
+//! The `Election` service: elects one leader at a time, tied to a lease, and lets clients observe it.
 
 use std::{borrow::Cow, pin::Pin};
 
@@ -18,46 +18,46 @@ use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status};
 
 use crate::{
-    api::{Api, NeededLeader},
-    locks::{LockQueue, Waiting},
+    api::{Api, LeaderRequirement},
+    locks::{QueueEntry, WaiterGuard},
     status,
 };
 
 /// The leader's key is missing in the request.
 const NO_LEADER_KEY: Refusal = refusal("\"leader\" field must be provided");
-/// Nobody leads.
+/// The election has no candidates.
 const NO_LEADER: Refusal = refusal("election: no leader");
-/// Somebody else leads.
+/// The caller is not the current leader.
 const NOT_LEADER: Refusal = refusal("election: not leader");
 
-type Answers = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
+type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-/// etcd has no codes for what elections refuse: clients compare the words.
-const fn refusal(words: &'static str) -> Refusal {
-    Refusal { code: Code::Unknown as i32, message: Cow::Borrowed(words) }
+/// etcd's election errors have no specific status codes, so clients match on the message.
+const fn refusal(message: &'static str) -> Refusal {
+    Refusal { code: Code::Unknown as i32, message: Cow::Borrowed(message) }
 }
 
-fn turn_of(leader: Option<LeaderKey>) -> Result<LockQueue, Status> {
+fn entry_from_leader_key(leader: Option<LeaderKey>) -> Result<QueueEntry, Status> {
     let leader = leader.ok_or_else(|| status::refused(NO_LEADER_KEY))?;
-    Ok(LockQueue { key: leader.key, revision: leader.rev, lease: leader.lease, is_new: false })
+    Ok(QueueEntry { key: leader.key, revision: leader.rev, lease: leader.lease, is_new: false })
 }
 
 #[tonic::async_trait]
 impl Election for Api {
-    type ObserveStream = Answers;
+    type ObserveStream = LeaderStream;
 
     async fn campaign(
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = self.caller(&request)?;
-        let _place = self.place()?;
+        let _permit = self.acquire_waiter_permit()?;
         let CampaignRequest { name, lease, value } = request.into_inner();
-        let turn = self.queue(caller.clone(), &name, lease, value).await?;
-        let waiting = Waiting::new(self, &caller, &turn);
-        self.come(&caller, &name, &turn).await?;
-        waiting.done();
-        let leader = LeaderKey { name, key: turn.key, rev: turn.revision, lease: turn.lease };
+        let entry = self.enqueue(caller.clone(), &name, lease, value).await?;
+        let guard = WaiterGuard::new(self, &caller, &entry);
+        self.wait_until_first(&caller, &name, &entry).await?;
+        guard.disarm();
+        let leader = LeaderKey { name, key: entry.key, rev: entry.revision, lease: entry.lease };
         Ok(Response::new(CampaignResponse { header: Some(self.header_now()), leader: Some(leader) }))
     }
 
@@ -67,7 +67,7 @@ impl Election for Api {
     ) -> Result<Response<ProclaimResponse>, Status> {
         let caller = self.caller(&request)?;
         let ProclaimRequest { leader, value } = request.into_inner();
-        let revision = self.rewrite(caller, &turn_of(leader)?, value).await?;
+        let revision = self.update_entry(caller, &entry_from_leader_key(leader)?, value).await?;
         let revision = revision.ok_or_else(|| status::refused(NOT_LEADER))?;
         Ok(Response::new(ProclaimResponse { header: Some(self.header(revision)) }))
     }
@@ -75,44 +75,45 @@ impl Election for Api {
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
         let caller = self.caller(&request)?;
         self.read_index().await?;
-        let kv = self.first(&caller, &request.into_inner().name).await?;
+        let kv = self.current_holder(&caller, &request.into_inner().name).await?;
         let kv = Some(kv.ok_or_else(|| status::refused(NO_LEADER))?);
         Ok(Response::new(LeaderResponse { header: Some(self.header_now()), kv }))
     }
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Answers>, Status> {
+    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderStream>, Status> {
         let caller = self.caller(&request)?;
-        let (place, leader) = (self.place()?, NeededLeader::new(self, &request));
+        let permit = self.acquire_waiter_permit()?;
+        let leader = LeaderRequirement::new(self, &request);
         let mut changes = self.changes.subscribe();
-        // Whoever leads already is news as well.
+        // Report the current leader first.
         changes.mark_changed();
         self.read_index().await?;
         let name = request.into_inner().name.to_vec();
         let api = self.clone();
-        let observer = Observer { api, caller, name, changes, leader, shown: 0, _place: place };
+        let observer = Observer { api, caller, name, changes, leader, last_revision: 0, _permit: permit };
         Ok(Response::new(stream::unfold(Some(observer), step).fuse().boxed()))
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
         let caller = self.caller(&request)?;
-        let revision = self.leave(caller, &turn_of(request.into_inner().leader)?).await?;
+        let revision = self.dequeue(caller, &entry_from_leader_key(request.into_inner().leader)?).await?;
         Ok(Response::new(ResignResponse { header: Some(self.header(revision)) }))
     }
 }
 
-/// One who wants to know who leads.
+/// The state of an `Observe` stream.
 struct Observer {
     api: Api,
     caller: Caller,
     name: Vec<u8>,
     changes: watch::Receiver<()>,
-    leader: NeededLeader,
-    /// The revision of what was shown last.
-    shown: i64,
-    _place: tokio::sync::OwnedSemaphorePermit,
+    leader: LeaderRequirement,
+    /// The mod revision of the last reported leader key.
+    last_revision: i64,
+    _permit: tokio::sync::OwnedSemaphorePermit,
 }
 
-/// A failure is the stream's last item.
+/// Produces the next stream item. The stream ends after an error.
 async fn step(observer: Option<Observer>) -> Option<(Result<LeaderResponse, Status>, Option<Observer>)> {
     let mut observer = observer?;
     match observer.next().await {
@@ -125,19 +126,19 @@ async fn step(observer: Option<Observer>) -> Option<(Result<LeaderResponse, Stat
 }
 
 impl Observer {
-    /// The next leader, or what the present one proclaims next; what was passed over meanwhile is not shown.
+    /// Waits for a new leader or a new proclamation. Intermediate changes may be skipped.
     async fn next(&mut self) -> Result<KeyValue, Status> {
         let stop = self.api.stop.clone();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Err(status::refused(refusal::STOPPED)),
-                lost = self.leader.lost() => return Err(lost),
+                error = self.leader.leader_lost() => return Err(error),
                 changed = self.changes.changed() => changed.map_err(|_end| status::refused(refusal::STOPPED))?,
             }
-            if let Some(kv) = self.api.first(&self.caller, &self.name).await?
-                && kv.mod_revision != self.shown
+            if let Some(kv) = self.api.current_holder(&self.caller, &self.name).await?
+                && kv.mod_revision != self.last_revision
             {
-                self.shown = kv.mod_revision;
+                self.last_revision = kv.mod_revision;
                 return Ok(kv);
             }
         }

@@ -1,4 +1,4 @@
-//! `KV`: reads at any node, and writes that go to the leader by themselves.
+//! The `KV` service. Any node serves reads; writes are forwarded to the leader.
 
 mod compactor;
 mod garbage_collection;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use chainfire_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse, kv_server::Kv,
-    request_op::Request as Op, response_op::Response as Answer,
+    request_op::Request as Op, response_op::Response as OpResponse,
 };
 use chainfire_store::{
     internal::{Caller, command::Request as Proposal, outcome::Outcome},
@@ -18,14 +18,14 @@ use chainfire_store::{
 use tokio::time::interval;
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::garbage_collection::keep;
+pub(crate) use self::garbage_collection::run_maintenance;
 use crate::{
     api::Api,
     status::{self, unexpected},
 };
 
-/// How often it is looked whether what the leader does bit by bit is done.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// Interval at which a physical compaction checks whether garbage collection has finished.
+const GC_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[tonic::async_trait]
 impl Kv for Api {
@@ -36,11 +36,11 @@ impl Kv for Api {
             self.read_index().await?;
         }
         let mut response = match request.range_end.is_empty() {
-            // One record is read sooner than another thread would have begun to.
+            // A single-key read is faster inline than on the blocking pool.
             true => self.store.range(&caller, &request).map_err(status::unreadable)?,
             false => self.read(move |store| store.range(&caller, &request)).await?,
         };
-        self.complete(&mut response.header);
+        self.complete_header(&mut response.header);
         Ok(Response::new(response))
     }
 
@@ -50,7 +50,7 @@ impl Kv for Api {
         else {
             return Err(unexpected("a put"));
         };
-        self.complete(&mut response.header);
+        self.complete_header(&mut response.header);
         Ok(Response::new(response))
     }
 
@@ -60,7 +60,7 @@ impl Kv for Api {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let caller = self.caller(&request)?;
         let mut response = self.delete(caller, request.into_inner()).await?;
-        self.complete(&mut response.header);
+        self.complete_header(&mut response.header);
         Ok(Response::new(response))
     }
 
@@ -74,8 +74,8 @@ impl Kv for Api {
                 _ => return Err(unexpected("a transaction")),
             },
         };
-        self.complete(&mut response.header);
-        self.complete_all(&mut response.responses);
+        self.complete_header(&mut response.header);
+        self.complete_nested_headers(&mut response.responses);
         Ok(Response::new(response))
     }
 
@@ -83,9 +83,9 @@ impl Kv for Api {
         &self,
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        let caller = self.administrator(&request)?;
+        let caller = self.require_admin(&request)?;
         let CompactionRequest { revision, physical } = request.into_inner();
-        // As in etcd, a store of which nothing is compacted is compacted up to 0.
+        // As in etcd, compacting a never-compacted store to revision 0 succeeds.
         if revision == 0 && self.store.compacted().map_err(status::unreadable)? == 0 {
             return Ok(Response::new(CompactionResponse { header: Some(self.header_now()) }));
         }
@@ -94,7 +94,7 @@ impl Kv for Api {
             return Err(unexpected("a compaction"));
         };
         if physical {
-            self.until_freed().await?;
+            self.wait_for_gc().await?;
         }
         Ok(Response::new(CompactionResponse { header: Some(self.header(revision)) }))
     }
@@ -103,42 +103,42 @@ impl Kv for Api {
 impl Api {
     async fn read_txn(&self, caller: Caller, request: TxnRequest) -> Result<TxnResponse, Status> {
         self.check(&Proposal::Txn(request.clone()))?;
-        // As etcd: what reads only serializable ranges is answered from here.
+        // As in etcd, a transaction of only serializable ranges needs no read index.
         if !serializable(&request) {
             self.read_index().await?;
         }
         self.read(move |store| store.read_txn(&caller, &request)).await
     }
 
-    /// Completes the headers of what a transaction did.
-    fn complete_all(&self, responses: &mut [ResponseOp]) {
+    /// Fills in the headers of a transaction's nested responses.
+    fn complete_nested_headers(&self, responses: &mut [ResponseOp]) {
         for response in responses.iter_mut().filter_map(|response| response.response.as_mut()) {
             match response {
-                Answer::ResponseRange(range) => self.complete(&mut range.header),
-                Answer::ResponsePut(put) => self.complete(&mut put.header),
-                Answer::ResponseDeleteRange(delete) => self.complete(&mut delete.header),
-                Answer::ResponseTxn(txn) => {
-                    self.complete(&mut txn.header);
-                    self.complete_all(&mut txn.responses);
+                OpResponse::ResponseRange(range) => self.complete_header(&mut range.header),
+                OpResponse::ResponsePut(put) => self.complete_header(&mut put.header),
+                OpResponse::ResponseDeleteRange(delete) => self.complete_header(&mut delete.header),
+                OpResponse::ResponseTxn(txn) => {
+                    self.complete_header(&mut txn.header);
+                    self.complete_nested_headers(&mut txn.responses);
                 }
             }
         }
     }
 
-    /// Waits until what is compacted takes no room any more, which the leader frees bit by bit, for as long as the caller does.
-    async fn until_freed(&self) -> Result<(), Status> {
-        // Before that, this replica may not know that there is something to free.
+    /// Waits, without a timeout, until the leader has reclaimed the space of compacted history.
+    async fn wait_for_gc(&self) -> Result<(), Status> {
+        // Ensure that this replica has applied the compaction.
         self.read_index().await?;
-        let mut look = interval(LOOK_EVERY);
+        let mut poll = interval(GC_POLL_INTERVAL);
         while self.store.has_to_free().map_err(status::unreadable)? {
-            let ticked = self.stop.run_until_cancelled(look.tick()).await;
-            ticked.ok_or_else(|| status::refused(refusal::STOPPED))?;
+            let tick = self.stop.run_until_cancelled(poll.tick()).await;
+            tick.ok_or_else(|| status::refused(refusal::STOPPED))?;
         }
         Ok(())
     }
 }
 
-/// Whether a transaction that only reads may be answered from what this node has.
+/// Whether a read-only transaction consists only of serializable ranges.
 fn serializable(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(|op| match &op.request {
         Some(Op::RequestRange(range)) => range.serializable,

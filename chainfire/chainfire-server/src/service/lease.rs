@@ -1,5 +1,5 @@
-//! `Lease`: grants and ends go through the log; what is left of a lease, and that it is kept alive, is the leader's to
-//! say, so a node that follows asks it.
+//! The `Lease` service. Grants and revocations go through the log. Only the leader tracks deadlines, so
+//! followers forward keep-alives and TTL queries to it.
 
 use std::pin::Pin;
 
@@ -19,20 +19,20 @@ use futures::{Stream, StreamExt as _, stream};
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
 use crate::{
-    api::{Api, From, NeededLeader, Opener},
+    api::{Api, LeaderRequirement, Origin, StreamCaller},
     status::{self, unexpected},
 };
 
-/// How often a number is drawn that nobody has.
-const DRAWS_MAX: usize = 5;
-/// Leases that are listed at once.
+/// Maximum number of attempts to pick an unused random lease ID.
+const ID_ATTEMPTS_MAX: usize = 5;
+/// Page size for listing leases.
 const PAGE: usize = 10_000;
 
-type Answers = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+type KeepAliveResponses = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Lease for Api {
-    type LeaseKeepAliveStream = Answers;
+    type LeaseKeepAliveStream = KeepAliveResponses;
 
     async fn lease_grant(
         &self,
@@ -46,14 +46,15 @@ impl Lease for Api {
         &self,
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
-        let (caller, revoke) = (self.caller(&request)?, request.into_inner());
+        let caller = self.caller(&request)?;
+        let revoke = request.into_inner();
         let revision = match self.propose(caller, Proposal::LeaseRevoke(revoke)).await? {
             Outcome::Done(revision) => revision,
-            // It had more keys than one command deletes.
+            // The lease had more keys than one command deletes.
             Outcome::Freed(_) => {
-                let all = self.delete_leftovers(revoke.id).await;
-                // The lease has ended, whatever becomes of them.
-                all.map_err(|_failed| status::refused(refusal::TIMEOUT))?
+                let result = self.delete_leftovers(revoke.id).await;
+                // The lease is already revoked, so report a failure as an unknown outcome.
+                result.map_err(|_failed| status::refused(refusal::TIMEOUT))?
             }
             _ => return Err(unexpected("the end of a lease")),
         };
@@ -63,10 +64,11 @@ impl Lease for Api {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Answers>, Status> {
-        let (holder, leader) = (self.opener(&request)?, NeededLeader::new(self, &request));
-        let alive = KeptAlive { api: self.clone(), holder, leader, requests: request.into_inner() };
-        Ok(Response::new(stream::unfold(Some(alive), step).fuse().boxed()))
+    ) -> Result<Response<KeepAliveResponses>, Status> {
+        let holder = self.stream_caller(&request)?;
+        let leader = LeaderRequirement::new(self, &request);
+        let session = KeepAliveSession { api: self.clone(), holder, leader, requests: request.into_inner() };
+        Ok(Response::new(stream::unfold(Some(session), step).fuse().boxed()))
     }
 
     async fn lease_time_to_live(
@@ -75,17 +77,19 @@ impl Lease for Api {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let caller = self.caller(&request)?;
         let request = request.into_inner();
-        let asked = LeaseTimeToLiveRequest { keys: false, ..request };
-        let response = self.by_leader(move |leader| async move {
+        let ttl_request = LeaseTimeToLiveRequest { keys: false, ..request };
+        let response = self.call_leader(move |leader| async move {
             match leader {
-                Some(leader) => Ok(LeaseClient::new(leader).lease_time_to_live(asked).await?.into_inner()),
-                None => self.time_to_live(asked.id).await,
+                Some(leader) => {
+                    Ok(LeaseClient::new(leader).lease_time_to_live(ttl_request).await?.into_inner())
+                }
+                None => self.time_to_live(ttl_request.id).await,
             }
         });
         let mut response = response.await?;
         response.header = Some(self.header_now());
         if request.keys && response.ttl >= 0 {
-            response.keys = self.keys_of(&caller, request.id).await?;
+            response.keys = self.attached_keys(&caller, request.id).await?;
         }
         Ok(Response::new(response))
     }
@@ -109,33 +113,34 @@ impl Lease for Api {
 }
 
 impl Api {
-    /// Grants a lease, with a number that nobody has unless one is asked for.
+    /// Grants a lease. Picks an unused random ID if the request has none.
     pub(crate) async fn grant(
         &self,
         caller: Caller,
         request: LeaseGrantRequest,
     ) -> Result<LeaseGrantResponse, Status> {
-        let mut draws = 0;
+        let mut attempts = 0;
         loop {
-            draws += 1;
+            attempts += 1;
             let id = if request.id == 0 { rand::random_range(1..i64::MAX) } else { request.id };
             let proposal = Proposal::LeaseGrant(LeaseGrantRequest { id, ..request });
             match self.propose(caller.clone(), proposal).await {
                 Ok(Outcome::LeaseGrant(mut response)) => {
-                    self.complete(&mut response.header);
+                    self.complete_header(&mut response.header);
                     return Ok(response);
                 }
                 Ok(_) => return Err(unexpected("the grant of a lease")),
-                Err(refused)
+                Err(error)
                     if request.id == 0
-                        && draws < DRAWS_MAX
-                        && refused.message() == refusal::LEASE_EXISTS.message => {}
+                        && attempts < ID_ATTEMPTS_MAX
+                        && error.message() == refusal::LEASE_EXISTS.message => {}
                 Err(status) => return Err(status),
             }
         }
     }
 
-    /// Deletes the keys that a lease has left over, as the leader would a moment later; the revision at which they are gone.
+    /// Deletes a revoked lease's remaining keys without waiting for garbage collection. Returns the final
+    /// revision.
     async fn delete_leftovers(&self, lease: i64) -> Result<i64, Status> {
         loop {
             let Outcome::Freed(freed) = self.propose(Caller::default(), Proposal::Free(Free {})).await?
@@ -149,27 +154,27 @@ impl Api {
         }
     }
 
-    /// What is left of a lease, at the node that leads; -1: there is no such lease.
+    /// Returns a lease's remaining TTL, or -1 if it does not exist. Leader only.
     async fn time_to_live(&self, id: i64) -> Result<LeaseTimeToLiveResponse, Status> {
         self.read_index().await?;
-        if !self.leads() {
+        if !self.is_leader() {
             return Err(status::refused(refusal::NO_LEADER));
         }
         let mut response = LeaseTimeToLiveResponse { id, ttl: -1, ..LeaseTimeToLiveResponse::default() };
-        let left = self.lease_expiry.left(self, id).map_err(status::unreadable)?;
-        if let Some(left) = left.ok_or_else(|| status::refused(refusal::NO_LEADER))? {
-            response.ttl = i64::try_from(left.left.as_secs()).unwrap_or(i64::MAX);
-            response.granted_ttl = left.ttl_s;
+        let time_to_live = self.lease_expiry.time_to_live(self, id).map_err(status::unreadable)?;
+        if let Some(time_to_live) = time_to_live.ok_or_else(|| status::refused(refusal::NO_LEADER))? {
+            response.ttl = i64::try_from(time_to_live.remaining.as_secs()).unwrap_or(i64::MAX);
+            response.granted_ttl = time_to_live.ttl_s;
         }
         Ok(response)
     }
 
-    /// Gives a lease its whole time again.
-    async fn keep(&self, holder: &Opener, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
-        self.may_keep(holder, id).await?;
-        let ttl = self.by_leader(move |leader| async move {
+    /// Renews a lease on the leader.
+    async fn renew_lease(&self, holder: &StreamCaller, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
+        self.authorize_renewal(holder, id).await?;
+        let ttl = self.call_leader(move |leader| async move {
             match leader {
-                Some(leader) => ask(leader, id).await,
+                Some(leader) => forward_keep_alive(leader, id).await,
                 None => self.lease_expiry.keep_alive(self, id).await,
             }
         });
@@ -177,10 +182,11 @@ impl Api {
         Ok(LeaseKeepAliveResponse { header: Some(self.header_now()), id, ttl })
     }
 
-    /// Who keeps a lease alive must be allowed to write its keys, as far as this node knows them: they live as long.
-    async fn may_keep(&self, holder: &Opener, id: i64) -> Result<(), Status> {
+    /// Renewing a lease extends the life of its keys, so it requires write permission on all of them. Uses
+    /// this replica's list of keys.
+    async fn authorize_renewal(&self, holder: &StreamCaller, id: i64) -> Result<(), Status> {
         let auth = self.auth()?;
-        if self.from == From::Peers || !auth.enabled() {
+        if self.origin == Origin::Peers || !auth.enabled() {
             return Ok(());
         }
         let caller = holder.caller(&auth).map_err(status::refused)?;
@@ -194,12 +200,13 @@ impl Api {
         .await
     }
 
-    /// The keys that go with a lease, which the caller must be allowed to read.
-    async fn keys_of(&self, caller: &Caller, id: i64) -> Result<Vec<bytes::Bytes>, Status> {
-        if self.from == From::Clients {
+    /// Returns the keys attached to a lease. The caller must have read permission on all of them.
+    async fn attached_keys(&self, caller: &Caller, id: i64) -> Result<Vec<bytes::Bytes>, Status> {
+        if self.origin == Origin::Clients {
             self.read_index().await?;
         }
-        let (caller, auth) = (caller.clone(), self.auth()?);
+        let caller = caller.clone();
+        let auth = self.auth()?;
         self.read(move |store| {
             let keys = store.lease_keys(id)?;
             keys.iter().try_for_each(|key| auth.may_read(&caller, &KeyRange::One(key.clone())))?;
@@ -209,47 +216,48 @@ impl Api {
     }
 }
 
-/// A stream on which leases are kept alive.
-struct KeptAlive {
+/// The state of a keep-alive stream.
+struct KeepAliveSession {
     api: Api,
-    holder: Opener,
-    leader: NeededLeader,
+    holder: StreamCaller,
+    leader: LeaderRequirement,
     requests: Streaming<LeaseKeepAliveRequest>,
 }
 
-/// A failure is the stream's last item.
+/// Produces the next stream item. The stream ends after an error.
 async fn step(
-    alive: Option<KeptAlive>,
-) -> Option<(Result<LeaseKeepAliveResponse, Status>, Option<KeptAlive>)> {
-    let mut alive = alive?;
-    match alive.next().await {
-        Ok(Some(response)) => Some((Ok(response), Some(alive))),
+    session: Option<KeepAliveSession>,
+) -> Option<(Result<LeaseKeepAliveResponse, Status>, Option<KeepAliveSession>)> {
+    let mut session = session?;
+    match session.next().await {
+        Ok(Some(response)) => Some((Ok(response), Some(session))),
         Ok(None) => None,
         Err(status) => Some((Err(status), None)),
     }
 }
 
-impl KeptAlive {
-    /// The next answer; `None`: the client has no more to ask.
+impl KeepAliveSession {
+    /// Returns the next response, or `None` once the client has closed its side.
     async fn next(&mut self) -> Result<Option<LeaseKeepAliveResponse>, Status> {
         let Self { api, holder, leader, requests } = self;
-        let answer = async {
+        let response = async {
             match requests.message().await? {
-                Some(request) => api.keep(holder, request.id).await.map(Some),
+                Some(request) => api.renew_lease(holder, request.id).await.map(Some),
                 None => Ok(None),
             }
         };
         tokio::select! {
             () = api.stop.cancelled() => Err(status::refused(refusal::STOPPED)),
-            // The client goes on at a node that knows a leader, while the lease lives.
-            lost = leader.lost() => Err(lost),
-            answer = answer => answer,
+            // Let the client fail over to a node that has a leader before the lease expires.
+            error = leader.leader_lost() => Err(error),
+            response = response => response,
         }
     }
 }
 
-async fn ask(leader: Channel, id: i64) -> Result<i64, Status> {
+async fn forward_keep_alive(leader: Channel, id: i64) -> Result<i64, Status> {
     let request = stream::iter([LeaseKeepAliveRequest { id }]);
-    let answer = LeaseClient::new(leader).lease_keep_alive(request).await?.into_inner().message().await?;
-    answer.map(|answer| answer.ttl).ok_or_else(|| status::refused(refusal::NO_LEADER))
+    let mut responses = LeaseClient::new(leader).lease_keep_alive(request).await?.into_inner();
+    let response = responses.message().await?;
+    response.map(|response| response.ttl).ok_or_else(|| status::refused(refusal::NO_LEADER))
 }

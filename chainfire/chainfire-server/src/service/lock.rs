@@ -1,4 +1,4 @@
-//! `Lock`: one holder at a time, for as long as its lease lives.
+//! The `Lock` service: mutual exclusion tied to a lease.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -8,19 +8,19 @@ use chainfire_proto::{
 use chainfire_store::internal::{command::Request as Proposal, outcome::Outcome};
 use tonic::{Request, Response, Status};
 
-use crate::{api::Api, locks::Waiting, status::unexpected};
+use crate::{api::Api, locks::WaiterGuard, status::unexpected};
 
 #[tonic::async_trait]
 impl Lock for Api {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = self.caller(&request)?;
-        let _place = self.place()?;
+        let _permit = self.acquire_waiter_permit()?;
         let LockRequest { name, lease } = request.into_inner();
-        let turn = self.queue(caller.clone(), &name, lease, Bytes::new()).await?;
-        let waiting = Waiting::new(self, &caller, &turn);
-        self.come(&caller, &name, &turn).await?;
-        waiting.done();
-        Ok(Response::new(LockResponse { header: Some(self.header_now()), key: turn.key }))
+        let entry = self.enqueue(caller.clone(), &name, lease, Bytes::new()).await?;
+        let guard = WaiterGuard::new(self, &caller, &entry);
+        self.wait_until_first(&caller, &name, &entry).await?;
+        guard.disarm();
+        Ok(Response::new(LockResponse { header: Some(self.header_now()), key: entry.key }))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Result<Response<UnlockResponse>, Status> {
@@ -30,7 +30,7 @@ impl Lock for Api {
         else {
             return Err(unexpected("a deletion"));
         };
-        self.complete(&mut response.header);
+        self.complete_header(&mut response.header);
         Ok(Response::new(UnlockResponse { header: response.header }))
     }
 }

@@ -18,59 +18,58 @@ use crate::{
     status,
 };
 
-/// Bytes that are sent at once.
-const PIECE_BYTES: usize = 1 << 20;
-/// Pieces that wait for the client.
-const PIECES_MAX: usize = 2;
+const CHUNK_BYTES: usize = 1 << 20;
+const QUEUED_CHUNKS_MAX: usize = 2;
 
-/// A part of the file.
+/// A chunk of the snapshot file.
 #[derive(Debug)]
 pub(super) struct SnapshotChunk {
     pub(super) blob: Bytes,
-    /// Bytes of the file behind it.
+    /// Bytes that follow this chunk.
     pub(super) remaining_bytes: u64,
 }
 
-struct Saving {
-    pieces: mpsc::Receiver<SnapshotChunk>,
-    /// `None`: its end has been told.
+struct StreamState {
+    chunks: mpsc::Receiver<SnapshotChunk>,
+    /// `None` once the task's result has been reported.
     writer: Option<JoinHandle<Result<(), ExportError>>>,
 }
 
-/// The pieces of the file, in order. Whoever lets go of them ends the work. `place` is held while there is some.
-pub(super) fn pieces(
+/// Streams the snapshot file in chunks. Dropping the stream cancels the export. `permit` is held until the
+/// export stops.
+pub(super) fn chunks(
     view: Snapshot,
     scratch: Scratch,
-    place: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 ) -> impl Stream<Item = Result<SnapshotChunk, Status>> {
-    let (sender, pieces) = mpsc::channel(PIECES_MAX);
+    let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
     let writer = tokio::task::spawn_blocking(move || {
-        let saved = save(view, scratch, sender);
-        drop(place);
-        saved
+        let result = save(view, scratch, sender);
+        drop(permit);
+        result
     });
-    stream::unfold(Saving { pieces, writer: Some(writer) }, async |mut saving| {
-        if let Some(piece) = saving.pieces.recv().await {
-            return Some((Ok(piece), saving));
+    stream::unfold(StreamState { chunks, writer: Some(writer) }, async |mut state| {
+        if let Some(chunk) = state.chunks.recv().await {
+            return Some((Ok(chunk), state));
         }
-        let failed = match saving.writer.take()?.await {
+        let failure = match state.writer.take()?.await {
             Ok(Ok(())) => return None,
             Ok(Err(error)) => status::storage(&error),
-            Err(stopped) => Status::unavailable(stopped.to_string()),
+            Err(join_error) => Status::unavailable(join_error.to_string()),
         };
-        Some((Err(failed), saving))
+        Some((Err(failure), state))
     })
 }
 
 fn save(view: Snapshot, scratch: Scratch, client: mpsc::Sender<SnapshotChunk>) -> Result<(), ExportError> {
-    let export = Export::of(view, scratch)?;
-    let open = |bytes| Outgoing::new(client.clone(), bytes);
+    let export = Export::new(view, scratch)?;
+    let open = |bytes| ChunkWriter::new(client.clone(), bytes);
     let out = snapshot_file::write(open, |file| {
         Bucket::ALL.into_iter().try_for_each(|bucket| {
             file.bucket(bucket.name(), |add| {
                 export.rows(bucket, |key, value| {
-                    // The first time, nothing is sent that would tell.
-                    if client.is_closed() { Err(gone().into()) } else { Ok(add(key, value)?) }
+                    // The first pass sends nothing, so check explicitly for a disconnect.
+                    if client.is_closed() { Err(disconnected_error().into()) } else { Ok(add(key, value)?) }
                 })
             })
         })
@@ -78,50 +77,49 @@ fn save(view: Snapshot, scratch: Scratch, client: mpsc::Sender<SnapshotChunk>) -
     Ok(out.finish()?)
 }
 
-fn gone() -> io::Error {
+fn disconnected_error() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the client has disconnected")
 }
 
-/// Gathers pieces and sends them.
-struct Outgoing {
+/// Buffers writes into chunks, hashes them and sends them to the client.
+struct ChunkWriter {
     sender: mpsc::Sender<SnapshotChunk>,
-    piece: BytesMut,
+    buffer: BytesMut,
     /// Bytes that were not sent yet, the hash included.
     remaining_bytes: u64,
     hash: Sha256,
 }
 
-impl Outgoing {
-    /// For a database of so many bytes.
+impl ChunkWriter {
     fn new(sender: mpsc::Sender<SnapshotChunk>, database_bytes: u64) -> Self {
         let remaining_bytes = database_bytes + HASH_BYTES;
-        Self { sender, piece: BytesMut::new(), remaining_bytes, hash: Sha256::new() }
+        Self { sender, buffer: BytesMut::new(), remaining_bytes, hash: Sha256::new() }
     }
 
     fn send(&mut self) -> io::Result<()> {
-        let blob = self.piece.split().freeze();
+        let blob = self.buffer.split().freeze();
         self.remaining_bytes = self.remaining_bytes.saturating_sub(blob.len() as u64);
-        let piece = SnapshotChunk { blob, remaining_bytes: self.remaining_bytes };
-        self.sender.blocking_send(piece).map_err(|_closed| gone())
+        let chunk = SnapshotChunk { blob, remaining_bytes: self.remaining_bytes };
+        self.sender.blocking_send(chunk).map_err(|_closed| disconnected_error())
     }
 
-    /// Puts the hash behind everything.
+    /// Appends the hash and sends the last chunk.
     fn finish(mut self) -> io::Result<()> {
         let hash = self.hash.finalize_reset();
-        self.piece.extend_from_slice(&hash);
+        self.buffer.extend_from_slice(&hash);
         self.send()
     }
 }
 
-impl Write for Outgoing {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let now = &bytes[..bytes.len().min(PIECE_BYTES - self.piece.len())];
-        self.hash.update(now);
-        self.piece.extend_from_slice(now);
-        if self.piece.len() == PIECE_BYTES {
+        let accepted = &bytes[..bytes.len().min(CHUNK_BYTES - self.buffer.len())];
+        self.hash.update(accepted);
+        self.buffer.extend_from_slice(accepted);
+        if self.buffer.len() == CHUNK_BYTES {
             self.send()?;
         }
-        Ok(now.len())
+        Ok(accepted.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,7 +1,7 @@
-//! `Watch`: one stream, on which a client opens and ends watches.
+//! The `Watch` service: a bidirectional stream on which a client creates and cancels watches.
 //!
-//! Nothing is pushed at a stream, so nothing can be dropped: it wakes, reads a bounded batch behind what its watches have
-//! got, and the stream's flow control decides when it reads again.
+//! Delivery is pull-based, so events cannot be dropped. A stream reads a bounded batch from where its watches
+//! stopped, and gRPC flow control determines when it reads again.
 
 use std::pin::Pin;
 
@@ -10,22 +10,26 @@ use futures::{Stream, StreamExt as _, stream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::session::Session;
-use crate::api::{Api, NeededLeader};
+use crate::api::{Api, LeaderRequirement};
 
-type Answers = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
+type WatchResponses = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Watch for Api {
-    type WatchStream = Answers;
+    type WatchStream = WatchResponses;
 
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Answers>, Status> {
-        let (opener, leader) = (self.opener(&request)?, NeededLeader::new(self, &request));
-        let session = Session::new(self.clone(), opener, leader, request.into_inner());
+    async fn watch(
+        &self,
+        request: Request<Streaming<WatchRequest>>,
+    ) -> Result<Response<WatchResponses>, Status> {
+        let stream_caller = self.stream_caller(&request)?;
+        let leader = LeaderRequirement::new(self, &request);
+        let session = Session::new(self.clone(), stream_caller, leader, request.into_inner());
         Ok(Response::new(stream::unfold(Some(session), step).fuse().boxed()))
     }
 }
 
-/// A failure is the stream's last item.
+/// Produces the next stream item. The stream ends after an error.
 async fn step(session: Option<Session>) -> Option<(Result<WatchResponse, Status>, Option<Session>)> {
     let mut session = session?;
     match session.next().await {

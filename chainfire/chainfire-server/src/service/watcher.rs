@@ -1,4 +1,4 @@
-//! One watch: which events it wants, how far it has got, and how they are sent.
+//! A single watch: its filter, its position, and how its events become responses.
 
 mod messages;
 
@@ -24,76 +24,73 @@ pub(super) struct Watcher {
     previous: bool,
     fragment: bool,
     progress: bool,
-    /// The first revision that it has not got.
+    /// The first undelivered revision.
     next: i64,
-    /// Something was sent since the last look.
-    spoke: bool,
+    /// Whether events were sent since the last progress check.
+    sent_events: bool,
 }
 
-/// An event that a watch wants: where it is among those of its revision.
+/// A matching event, as its revision and its index in that revision.
 type MatchedEvent = (Arc<Revision>, usize);
 
 impl Watcher {
-    /// What was asked for, where the store is at `revision`.
+    /// Creates a watch. `revision` is the store's current revision.
     pub(super) fn new(request: &WatchCreateRequest, revision: i64) -> Self {
-        let unwanted = |kind: FilterType| request.filters.contains(&i32::from(kind));
-        // As etcd: no key is the first one.
+        let is_filtered = |kind: FilterType| request.filters.contains(&i32::from(kind));
+        // As in etcd, an empty key means the smallest key.
         let key = if request.key.is_empty() { vec![0].into() } else { request.key.clone() };
         Self {
             range: KeyRange::new(key, request.range_end.clone()),
-            puts: !unwanted(FilterType::Noput),
-            deletions: !unwanted(FilterType::Nodelete),
+            puts: !is_filtered(FilterType::Noput),
+            deletions: !is_filtered(FilterType::Nodelete),
             previous: request.prev_kv,
             fragment: request.fragment,
             progress: request.progress_notify,
             next: if request.start_revision > 0 { request.start_revision } else { revision + 1 },
-            spoke: false,
+            sent_events: false,
         }
     }
 
-    /// The keys that it watches.
+    /// The watched keys.
     pub(super) fn range(&self) -> &KeyRange {
         &self.range
     }
 
-    /// The first revision that it has not got.
+    /// The first undelivered revision.
     pub(super) fn next(&self) -> i64 {
         self.next
     }
 
-    /// Whether it is to be told how far it is: it wants to know, and was told nothing since this was asked last.
+    /// Whether the watch requested progress notifications and has sent no events since the last call.
     pub(super) fn progress_is_due(&mut self) -> bool {
-        !std::mem::replace(&mut self.spoke, false) && self.progress
+        !std::mem::replace(&mut self.sent_events, false) && self.progress
     }
 
-    /// The events of a batch that it wants and has not got, with what was there before if that is wanted. From now on it
-    /// has got them; what would be too much at once comes with the next batch.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
+    /// Returns the batch's undelivered matching events, with `prev_kv` if requested, and advances the watch.
+    /// Events beyond the size limit are left for the next batch.
     pub(super) async fn take(&mut self, api: &Api, batch: &Batch) -> Result<Vec<Event>, Status> {
-        let wanted = self.wanted(batch);
-        if !self.previous || wanted.is_empty() {
-            return Ok(wanted.iter().filter_map(|(revision, at)| event(revision, *at)).collect());
+        let matches = self.take_matches(batch);
+        if !self.previous || matches.is_empty() {
+            return Ok(matches.iter().filter_map(|(revision, index)| event(revision, *index)).collect());
         }
-        let (events, rest) = api.read(move |store| with_previous(store, &wanted)).await?;
-        self.next = rest.unwrap_or(self.next);
+        let (events, resume_at) = api.read(move |store| with_previous(store, &matches)).await?;
+        self.next = resume_at.unwrap_or(self.next);
         Ok(events)
     }
 
-    fn wanted(&mut self, batch: &Batch) -> Vec<MatchedEvent> {
-        let new = batch.revisions.iter().filter(|revision| revision.revision >= self.next);
-        let wanted = new.flat_map(|revision| {
+    fn take_matches(&mut self, batch: &Batch) -> Vec<MatchedEvent> {
+        let undelivered = batch.revisions.iter().filter(|revision| revision.revision >= self.next);
+        let matches = undelivered.flat_map(|revision| {
             let events = revision.events.iter().enumerate();
-            let wanted = events.filter(|(_, event)| self.wants(event.kind, &event.kv.key));
-            wanted.map(|(at, _)| (Arc::clone(revision), at))
+            let matches = events.filter(|(_, event)| self.matches(event.kind, &event.kv.key));
+            matches.map(|(index, _)| (Arc::clone(revision), index))
         });
-        let wanted = wanted.collect();
+        let matches = matches.collect();
         self.next = self.next.max(batch.next);
-        wanted
+        matches
     }
 
-    fn wants(&self, kind: EventType, key: &[u8]) -> bool {
+    fn matches(&self, kind: EventType, key: &[u8]) -> bool {
         let kind = match kind {
             EventType::Put => self.puts,
             EventType::Delete => self.deletions,
@@ -101,16 +98,16 @@ impl Watcher {
         kind && self.range.contains(key)
     }
 
-    /// The messages in which events are sent.
+    /// Splits events into watch responses.
     pub(super) fn responses(
         &mut self,
         watch_id: i64,
         header: &ResponseHeader,
         events: Vec<Event>,
     ) -> impl Iterator<Item = WatchResponse> {
-        self.spoke |= !events.is_empty();
+        self.sent_events |= !events.is_empty();
         let header = *header;
-        messages::cut(events, self.fragment).into_iter().map(move |(events, fragment)| WatchResponse {
+        messages::split(events, self.fragment).into_iter().map(move |(events, fragment)| WatchResponse {
             header: Some(header),
             watch_id,
             fragment,
@@ -120,16 +117,18 @@ impl Watcher {
     }
 }
 
-/// Events with what was there before them, as many revisions as make a message, and the first one that is left.
-fn with_previous(store: &Store, wanted: &[MatchedEvent]) -> Result<(Vec<Event>, Option<i64>), StoreError> {
-    let (mut events, mut bytes) = (Vec::new(), 0);
-    for revision in wanted.chunk_by(|(one, _), (two, _)| one.revision == two.revision) {
+/// Loads `prev_kv` for as many revisions as fill one message. Also returns the first revision that was left
+/// out.
+fn with_previous(store: &Store, matches: &[MatchedEvent]) -> Result<(Vec<Event>, Option<i64>), StoreError> {
+    let mut events = Vec::new();
+    let mut bytes = 0;
+    for revision in matches.chunk_by(|(left, _), (right, _)| left.revision == right.revision) {
         if bytes > messages::BYTES_MAX {
             return Ok((events, revision.first().map(|(revision, _)| revision.revision)));
         }
-        for (revision, at) in revision {
-            let before = revision.events.get(*at).map(|event| store.previous(event)).transpose()?;
-            let event = event(revision, *at).map(|event| Event { prev_kv: before.flatten(), ..event });
+        for (revision, index) in revision {
+            let previous = revision.events.get(*index).map(|event| store.previous(event)).transpose()?;
+            let event = event(revision, *index).map(|event| Event { prev_kv: previous.flatten(), ..event });
             bytes += event.as_ref().map_or(0, Event::encoded_len);
             events.extend(event);
         }
@@ -137,8 +136,8 @@ fn with_previous(store: &Store, wanted: &[MatchedEvent]) -> Result<(Vec<Event>, 
     Ok((events, None))
 }
 
-fn event(revision: &Revision, at: usize) -> Option<Event> {
-    let event = revision.events.get(at)?;
+fn event(revision: &Revision, index: usize) -> Option<Event> {
+    let event = revision.events.get(index)?;
     Some(Event { r#type: event.kind.into(), kv: Some(event.kv.clone()), prev_kv: None })
 }
 
@@ -160,25 +159,33 @@ mod tests {
         Batch { revisions: vec![first, revision(3, vec![event(EventType::Delete, "a")])], next: 4 }
     }
 
-    fn taken(request: &WatchCreateRequest) -> Vec<(i64, usize)> {
+    fn matched_events(request: &WatchCreateRequest) -> Vec<(i64, usize)> {
         let mut watcher = Watcher::new(request, 1);
-        let taken = watcher.wanted(&batch()).iter().map(|(revision, at)| (revision.revision, *at)).collect();
+        let matches = watcher
+            .take_matches(&batch())
+            .iter()
+            .map(|(revision, index)| (revision.revision, *index))
+            .collect();
         assert_eq!(watcher.next(), 4);
-        taken
+        matches
     }
 
     #[test]
-    fn watch_gets_what_it_asked_for_and_nothing_else() {
-        let of = |key: &'static str| WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
-        assert_eq!(taken(&of("a")), [(2, 0), (3, 0)]);
-        assert_eq!(taken(&WatchCreateRequest { start_revision: 3, ..of("a") }), [(3, 0)]);
-        assert_eq!(taken(&WatchCreateRequest { range_end: vec![0].into(), ..of("") }).len(), 3);
+    fn watch_filters_by_range_revision_and_type() {
+        let watch_key =
+            |key: &'static str| WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
+        assert_eq!(matched_events(&watch_key("a")), [(2, 0), (3, 0)]);
+        assert_eq!(matched_events(&WatchCreateRequest { start_revision: 3, ..watch_key("a") }), [(3, 0)]);
+        assert_eq!(
+            matched_events(&WatchCreateRequest { range_end: vec![0].into(), ..watch_key("") }).len(),
+            3
+        );
         let noput = vec![FilterType::Noput.into()];
-        assert_eq!(taken(&WatchCreateRequest { filters: noput, ..of("a") }), [(3, 0)]);
+        assert_eq!(matched_events(&WatchCreateRequest { filters: noput, ..watch_key("a") }), [(3, 0)]);
     }
 
     #[test]
-    fn progress_is_due_after_each_interval_without_events_and_the_first_one_counts() {
+    fn progress_is_due_after_every_idle_interval() {
         let request = WatchCreateRequest { progress_notify: true, ..WatchCreateRequest::default() };
         let mut watcher = Watcher::new(&request, 1);
         assert!(watcher.progress_is_due());

@@ -1,7 +1,7 @@
-//! Reads a database that anybody may have written, a page at a time.
+//! Reads an untrusted bbolt database one page at a time.
 //!
-//! However it is damaged, reading it ends: no walk through a bucket looks at more pages than there are, and keys must
-//! rise.
+//! Reading terminates on any corrupt input: a bucket traversal visits at most as many pages as the file has,
+//! and keys must be strictly increasing.
 
 use std::io::{Read, Seek, SeekFrom};
 
@@ -15,12 +15,12 @@ use super::{
     },
 };
 
-/// Bytes of the pages between the root and a row, at most.
-const WAY_BYTES_MAX: u64 = 256 << 20;
-/// What pages may have bytes, so that no file makes the reader take more.
+/// Maximum total size of the pages on the path from the root to a row.
+const PATH_BYTES_MAX: u64 = 256 << 20;
+/// Accepted page sizes. The bound stops a file from forcing large allocations.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 1_024..=65_536;
 
-/// A database.
+/// A bbolt database reader.
 #[derive(Debug)]
 pub(crate) struct Reader<F> {
     file: F,
@@ -37,7 +37,7 @@ pub(crate) struct Row {
 }
 
 impl<F: Read + Seek> Reader<F> {
-    /// The database in the first `bytes` of a file.
+    /// Opens the database in the first `bytes` bytes of `file`.
     pub(crate) fn open(mut file: F, bytes: u64) -> Result<Self, FileError> {
         let first = meta_at(&mut file, 0, bytes)?.ok_or(FileError::Foreign)?;
         if !PAGE_SIZES.contains(&first.page_bytes) {
@@ -46,22 +46,22 @@ impl<F: Read + Seek> Reader<F> {
         let second = meta_at(&mut file, first.page_bytes.into(), bytes)?;
         let second = second.filter(|second| second.page_bytes == first.page_bytes);
         let meta = second.into_iter().chain([first]).max_by_key(|meta| meta.transaction).unwrap_or(first);
-        // Pages that are not in the file are free ones, or it is damaged, which is found out when they are read.
+        // Pages beyond the end of the file are either free, or are reported as corrupt when read.
         let pages = meta.pages.min(bytes / u64::from(meta.page_bytes));
         Ok(Self { file, meta: Meta { pages, ..meta } })
     }
 
-    /// The rows of a bucket, in order; `None`: there is no such bucket.
+    /// Iterates over a bucket's rows in key order. Returns `None` if the bucket does not exist.
     pub(crate) fn rows(&mut self, bucket: &str) -> Result<Option<Rows<'_, F>>, FileError> {
         let root = self.meta.root;
-        let found =
+        let bucket_row =
             self.walk(root)?.find(|row| row.as_ref().map_or(true, |row| row.key == bucket.as_bytes()));
-        let Some(Row { value, is_bucket, .. }) = found.transpose()? else { return Ok(None) };
+        let Some(Row { value, is_bucket, .. }) = bucket_row.transpose()? else { return Ok(None) };
         let damaged = FileError::Page { page: root, what: "an invalid bucket" };
         match u64_at(&value, 0).filter(|_| is_bucket && value.len() >= BUCKET_BYTES) {
             Some(0) => {
                 let inline = Page::decode(value.slice(BUCKET_BYTES..), root)?;
-                Ok(Some(Rows { reader: self, way: vec![inline], seen: 0, last: None }))
+                Ok(Some(Rows { reader: self, path: vec![inline], pages_visited: 0, last_key: None }))
             }
             Some(root) => self.walk(root).map(Some),
             None => Err(damaged),
@@ -69,13 +69,13 @@ impl<F: Read + Seek> Reader<F> {
     }
 
     fn walk(&mut self, root: u64) -> Result<Rows<'_, F>, FileError> {
-        let mut rows = Rows { reader: self, way: Vec::new(), seen: 0, last: None };
+        let mut rows = Rows { reader: self, path: Vec::new(), pages_visited: 0, last_key: None };
         rows.descend(root)?;
         Ok(rows)
     }
 
-    /// A page with those that belong to it.
-    fn page(&mut self, number: u64, bytes_max: u64) -> Result<Page, FileError> {
+    /// Reads a page and its overflow pages.
+    fn read_page(&mut self, number: u64, bytes_max: u64) -> Result<Page, FileError> {
         let damaged = |what| FileError::Page { page: number, what };
         if number >= self.meta.pages {
             return Err(damaged("it is not in the file"));
@@ -85,29 +85,29 @@ impl<F: Read + Seek> Reader<F> {
         let mut header = [0; HEADER_BYTES];
         self.file.read_exact(&mut header)?;
         let header = Header::decode(&header).filter(|header| header.number == number);
-        let taken = u64::from(header.ok_or_else(|| damaged("its page id does not match"))?.overflow) + 1;
-        if taken > self.meta.pages - number || taken * page_bytes > bytes_max {
+        let page_count = u64::from(header.ok_or_else(|| damaged("its page id does not match"))?.overflow) + 1;
+        if page_count > self.meta.pages - number || page_count * page_bytes > bytes_max {
             return Err(damaged("it is too large"));
         }
         self.file.seek(SeekFrom::Start(number * page_bytes))?;
-        let mut bytes = vec![0; usize::try_from(taken * page_bytes).unwrap_or(usize::MAX)];
+        let mut bytes = vec![0; usize::try_from(page_count * page_bytes).unwrap_or(usize::MAX)];
         self.file.read_exact(&mut bytes)?;
         Page::decode(bytes.into(), number)
     }
 }
 
-/// The meta on the page that begins there; `None`: there is none, or it is damaged.
-fn meta_at(file: &mut (impl Read + Seek), at: u64, bytes: u64) -> Result<Option<Meta>, FileError> {
+/// Reads the meta page at `offset`. Returns `None` if it is missing or invalid.
+fn meta_at(file: &mut (impl Read + Seek), offset: u64, bytes: u64) -> Result<Option<Meta>, FileError> {
     let mut page = [0; HEADER_BYTES + META_BYTES];
-    if at + page.len() as u64 > bytes {
+    if offset + page.len() as u64 > bytes {
         return Ok(None);
     }
-    file.seek(SeekFrom::Start(at))?;
+    file.seek(SeekFrom::Start(offset))?;
     file.read_exact(&mut page)?;
     Ok(Meta::decode(&page[HEADER_BYTES..]))
 }
 
-/// A leaf or a branch, and which of its elements comes next.
+/// A leaf or branch page, with a cursor over its elements.
 #[derive(Debug)]
 struct Page {
     number: u64,
@@ -128,65 +128,67 @@ impl Page {
         Ok(Self { number, bytes, is_leaf: header.kind == LEAF, elements, next: 0 })
     }
 
-    /// The next element's beginning.
-    fn element(&mut self) -> Option<usize> {
+    /// Advances the cursor and returns the element's offset.
+    fn next_element(&mut self) -> Option<usize> {
         let number = (self.next < self.elements).then_some(self.next)?;
         self.next += 1;
         Some(HEADER_BYTES + number * ELEMENT_BYTES)
     }
 
-    /// The row of an element of a leaf; `None`: it is not within the page.
-    fn row(&self, at: usize) -> Option<Row> {
-        let field = |offset| Some(usize::try_from(u32_at(&self.bytes, at + offset)?).unwrap_or(usize::MAX));
-        let key = at.checked_add(field(4)?)?;
+    /// Decodes a leaf element. Returns `None` if it points outside the page.
+    fn row(&self, element_offset: usize) -> Option<Row> {
+        let field = |offset| {
+            Some(usize::try_from(u32_at(&self.bytes, element_offset + offset)?).unwrap_or(usize::MAX))
+        };
+        let key = element_offset.checked_add(field(4)?)?;
         let value = key.checked_add(field(8)?)?;
         let end = value.checked_add(field(12)?).filter(|end| *end <= self.bytes.len())?;
-        let is_bucket = u32_at(&self.bytes, at)? & IS_BUCKET != 0;
+        let is_bucket = u32_at(&self.bytes, element_offset)? & IS_BUCKET != 0;
         Some(Row { key: self.bytes.slice(key..value), value: self.bytes.slice(value..end), is_bucket })
     }
 }
 
-/// The rows of a bucket. After an error, there are no more.
+/// An iterator over a bucket's rows. It ends after the first error.
 #[derive(Debug)]
 pub(crate) struct Rows<'a, F> {
     reader: &'a mut Reader<F>,
     /// The pages from the root to the next row.
-    way: Vec<Page>,
-    /// Pages that were looked at.
-    seen: u64,
-    last: Option<Bytes>,
+    path: Vec<Page>,
+    pages_visited: u64,
+    last_key: Option<Bytes>,
 }
 
 impl<F: Read + Seek> Rows<'_, F> {
     fn descend(&mut self, number: u64) -> Result<(), FileError> {
-        self.seen += 1;
-        if self.seen > self.reader.meta.pages {
+        self.pages_visited += 1;
+        if self.pages_visited > self.reader.meta.pages {
             return Err(FileError::Page { page: number, what: "it is in the tree more than once" });
         }
-        let taken: u64 = self.way.iter().map(|page| page.bytes.len() as u64).sum();
-        let page = self.reader.page(number, WAY_BYTES_MAX.saturating_sub(taken))?;
-        self.way.push(page);
+        let path_bytes: u64 = self.path.iter().map(|page| page.bytes.len() as u64).sum();
+        let page = self.reader.read_page(number, PATH_BYTES_MAX.saturating_sub(path_bytes))?;
+        self.path.push(page);
         Ok(())
     }
 
     fn step(&mut self) -> Result<Option<Row>, FileError> {
-        while let Some(page) = self.way.last_mut() {
+        while let Some(page) = self.path.last_mut() {
             let number = page.number;
             let damaged = |what| FileError::Page { page: number, what };
-            let Some(at) = page.element() else {
-                self.way.pop();
+            let Some(element_offset) = page.next_element() else {
+                self.path.pop();
                 continue;
             };
             if !page.is_leaf {
-                let below = u64_at(&page.bytes, at + 8).ok_or_else(|| damaged("it is too short"))?;
-                self.descend(below)?;
+                let child =
+                    u64_at(&page.bytes, element_offset + 8).ok_or_else(|| damaged("it is too short"))?;
+                self.descend(child)?;
                 continue;
             }
-            let row = page.row(at).ok_or_else(|| damaged("a row is not within it"))?;
-            if self.last.as_ref().is_some_and(|last| *last >= row.key) {
+            let row = page.row(element_offset).ok_or_else(|| damaged("a row is not within it"))?;
+            if self.last_key.as_ref().is_some_and(|last| *last >= row.key) {
                 return Err(damaged("its keys are not in order"));
             }
-            self.last = Some(row.key.clone());
+            self.last_key = Some(row.key.clone());
             return Ok(Some(row));
         }
         Ok(None)
@@ -199,7 +201,7 @@ impl<F: Read + Seek> Iterator for Rows<'_, F> {
     fn next(&mut self) -> Option<Self::Item> {
         let row = self.step();
         if row.is_err() {
-            self.way.clear();
+            self.path.clear();
         }
         row.transpose()
     }

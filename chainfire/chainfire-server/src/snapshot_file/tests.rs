@@ -1,4 +1,4 @@
-//! Files that read back, files of etcd's, and files that somebody has damaged.
+//! Tests round trips, a file saved by etcd, and corrupt files.
 
 use std::io::{Cursor, Write as _};
 
@@ -8,20 +8,20 @@ use super::*;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// A file of these buckets.
+/// Builds a snapshot file with these buckets.
 fn file(buckets: &[(&str, Rows)]) -> Vec<u8> {
-    let mut told = 0;
+    let mut announced_bytes = 0;
     let open = |bytes| {
-        told = bytes;
+        announced_bytes = bytes;
         Vec::new()
     };
-    let written = write::<_, io::Error>(open, |out| {
+    let result = write::<_, io::Error>(open, |out| {
         buckets.iter().try_for_each(|(name, rows)| {
             out.bucket(name, |add| rows.iter().try_for_each(|(key, value)| add(key, value)))
         })
     });
-    let mut file = written.unwrap();
-    assert_eq!(file.len() as u64, told, "so many bytes were told before it was written");
+    let mut file = result.unwrap();
+    assert_eq!(file.len() as u64, announced_bytes, "the announced size must match");
     let hash = Sha256::digest(&file);
     file.write_all(&hash).unwrap();
     file
@@ -37,11 +37,11 @@ fn numbered(rows: u32, value_bytes: usize) -> Rows {
     (0..rows).map(|number| (number.to_be_bytes().to_vec(), vec![7; value_bytes])).collect()
 }
 
-/// Saved by etcd 3.4.23, with buckets of one page within the page of the buckets.
-const ETCDS: &[u8] = include_bytes!("etcd-3.4.db");
+/// Saved by etcd 3.4.23. Contains inline buckets.
+const ETCD_SNAPSHOT: &[u8] = include_bytes!("etcd-3.4.db");
 
 #[test]
-fn trees_of_every_height_read_back() {
+fn trees_of_every_height_round_trip() {
     for rows in [
         numbered(0, 0),
         numbered(1, 3_000_000),
@@ -51,7 +51,7 @@ fn trees_of_every_height_read_back() {
     ] {
         let file = file(&[("a", numbered(3, 5)), ("b", rows.clone()), ("c", Rows::new())]);
         assert_eq!(verify(Cursor::new(&file)).unwrap(), file.len() as u64 - HASH_BYTES);
-        assert_eq!(file.len() % 512, 32, "what etcdctl knows a whole file by");
+        assert_eq!(file.len() % 512, 32, "etcdctl detects the hash by this remainder");
         assert!(read(&file, "b").unwrap().unwrap() == rows);
         assert_eq!(read(&file, "a").unwrap().unwrap(), numbered(3, 5));
         assert_eq!(read(&file, "c").unwrap().unwrap(), []);
@@ -60,32 +60,32 @@ fn trees_of_every_height_read_back() {
 }
 
 #[test]
-fn changed_or_shortened_file_is_refused() {
-    let whole = file(&[("a", numbered(100, 10))]);
-    let mut changed = whole.clone();
-    changed[600] ^= 1;
-    for damaged in [&changed[..], &whole[..whole.len() - 1], &whole[..10], b""] {
+fn modified_or_truncated_file_is_rejected() {
+    let intact = file(&[("a", numbered(100, 10))]);
+    let mut modified = intact.clone();
+    modified[600] ^= 1;
+    for damaged in [&modified[..], &intact[..intact.len() - 1], &intact[..10], b""] {
         assert!(matches!(verify(Cursor::new(damaged)), Err(FileError::Hash | FileError::NoHash)));
     }
     assert!(matches!(read(&[0; 10_000], "a"), Err(FileError::Foreign)));
 }
 
 #[test]
-fn rows_that_change_between_both_times_are_no_file() {
-    let mut times = 0;
-    let written = write::<_, io::Error>(
+fn write_fails_if_rows_change_between_passes() {
+    let mut passes = 0;
+    let result = write::<_, io::Error>(
         |_| io::sink(),
         |out| {
-            times += 1;
-            out.bucket("a", |add| add(b"key", &vec![0; times * 5_000]))
+            passes += 1;
+            out.bucket("a", |add| add(b"key", &vec![0; passes * 5_000]))
         },
     );
-    written.unwrap_err();
+    result.unwrap_err();
 }
 
 #[test]
-fn etcds_own_file_is_read() {
-    verify(Cursor::new(ETCDS)).unwrap();
+fn reads_snapshot_saved_by_etcd() {
+    verify(Cursor::new(ETCD_SNAPSHOT)).unwrap();
     let names = [
         "alarm",
         "auth",
@@ -98,13 +98,13 @@ fn etcds_own_file_is_read() {
         "members_removed",
         "meta",
     ];
-    let rows = names.map(|name| read(ETCDS, name).unwrap().unwrap().len());
-    let summary = summarize(Cursor::new(ETCDS)).unwrap();
-    assert_eq!((summary.revision, summary.total_keys), (35, 44), "as etcdctl has it");
+    let rows = names.map(|name| read(ETCD_SNAPSHOT, name).unwrap().unwrap().len());
+    let summary = summarize(Cursor::new(ETCD_SNAPSHOT)).unwrap();
+    assert_eq!((summary.revision, summary.total_keys), (35, 44), "must match etcdctl");
     assert_eq!(rows, [0, 1, 1, 2, 1, 34, 1, 1, 0, 3]);
 }
 
-/// Reads all that can be found, whatever is wrong with it.
+/// Reads several buckets, ignoring errors.
 fn read_all(file: &[u8]) {
     for bucket in ["a", "b", "auth", "key", "meta"] {
         drop(read(file, bucket));
@@ -115,14 +115,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn damaged_database_is_read_to_an_end(
-        is_etcds: bool,
+    fn reading_corrupt_database_terminates(
+        use_etcd_file: bool,
         changes in prop::collection::vec((any::<prop::sample::Index>(), 0_usize..80, any::<u8>()), 1..12),
         length in prop::option::weighted(0.2, any::<prop::sample::Index>()),
     ) {
-        let mut file = if is_etcds { ETCDS.to_vec() } else { file(&[("a", numbered(900, 40)), ("b", numbered(5, 9_000))]) };
+        let mut file = if use_etcd_file { ETCD_SNAPSHOT.to_vec() } else { file(&[("a", numbered(900, 40)), ("b", numbered(5, 9_000))]) };
         for (page, byte, value) in changes {
-            // Where a page begins is what counts in it.
+            // Corrupt the start of a page, where the header and elements are.
             let page = page.index(file.len() / 4_096);
             file[page * 4_096 + byte] = value;
         }
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn junk_behind_good_metas_is_read_to_an_end(junk in prop::collection::vec(0_u8..4, 1..100)) {
+    fn reading_junk_after_valid_meta_pages_terminates(junk in prop::collection::vec(0_u8..4, 1..100)) {
         let mut file = file(&[("a", numbered(900, 40))]);
         file.iter_mut().skip(2 * 4_096).zip(junk.iter().cycle()).for_each(|(byte, junk)| *byte = *junk);
         read_all(&file);

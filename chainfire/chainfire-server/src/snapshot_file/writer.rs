@@ -1,33 +1,31 @@
-//! Writes a database from rows that come in order, a page at a time.
+//! Writes a bbolt database from sorted rows, one page at a time.
 //!
-//! Where its root is and how many pages it has stand at its beginning and are known at its end. So it is written twice,
-//! and the first time nobody looks at the pages.
+//! The meta pages at the start hold the root page and page count, which are known only at the end. The writer
+//! therefore makes two passes and discards the output of the first.
 
 use std::io::{self, Write};
 
 use super::page::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, Header, IS_BUCKET, LEAF, META, Meta, PAGE_BYTES};
 
-/// Elements are gathered up to this size. Larger leaves than etcd's own make fewer branches; a single row may be larger.
+/// Target size of a tree node. It is larger than etcd's, which means fewer branches. A single row may exceed
+/// it.
 const NODE_BYTES: usize = 64 << 10;
-/// Both metas come first.
+/// Pages 0 and 1 are the meta pages.
 const FIRST_PAGE: u64 = 2;
 
-/// Writes a database of what `fill` adds to it, which must be the same both times that it is asked, into what `open` makes
-/// once it is known how many bytes there will be.
-///
-/// # Errors
-/// Of `fill`, and when no more can be written.
+/// Writes a database. `fill` is called twice and must add the same rows both times. `open` receives the total
+/// size and returns the output.
 pub(crate) fn write<W: Write, E: From<io::Error>>(
     open: impl FnOnce(u64) -> W,
     mut fill: impl FnMut(&mut Buckets<'_>) -> Result<(), E>,
 ) -> Result<W, E> {
-    let mut nowhere = io::sink();
-    let mut counted = Buckets::new(&mut nowhere);
-    fill(&mut counted)?;
-    let (root, pages) = counted.finish()?;
+    let mut sink = io::sink();
+    let mut dry_run = Buckets::new(&mut sink);
+    fill(&mut dry_run)?;
+    let (root, pages) = dry_run.finish()?;
     let mut out = open(pages * PAGE_BYTES as u64);
     for number in 0..FIRST_PAGE {
-        let meta = Meta { page_bytes: number_of(PAGE_BYTES)?, root, pages, transaction: number };
+        let meta = Meta { page_bytes: to_field(PAGE_BYTES)?, root, pages, transaction: number };
         let header = Header { number, kind: META, elements: 0, overflow: 0 };
         let mut page = [&header.encode()[..], &meta.encode()].concat();
         page.resize(PAGE_BYTES, 0);
@@ -41,18 +39,18 @@ pub(crate) fn write<W: Write, E: From<io::Error>>(
     Err(io::Error::other("what was to be written has changed meanwhile").into())
 }
 
-/// A number in the width that the format has for it.
-fn number_of<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
+/// Converts a number to its field's integer type.
+fn to_field<T: TryFrom<usize>>(number: usize) -> io::Result<T> {
     T::try_from(number).map_err(|_large| io::Error::other("a row is too large for a snapshot"))
 }
 
-/// Pages on their way out.
+/// The output and the next free page number.
 struct Pages<'a> {
     out: &'a mut dyn Write,
     next: u64,
 }
 
-/// The buckets of a database in the making.
+/// Builds the buckets of a database.
 pub(crate) struct Buckets<'a> {
     pages: Pages<'a>,
     root: Tree,
@@ -63,8 +61,8 @@ impl<'a> Buckets<'a> {
         Self { pages: Pages { out, next: FIRST_PAGE }, root: Tree::new() }
     }
 
-    /// Adds a bucket, behind those with smaller names, of the rows that `fill` gives to the function that it gets, in the
-    /// order of their keys.
+    /// Adds a bucket. Buckets must be added in name order, and `fill` must pass rows to its callback in key
+    /// order.
     pub(crate) fn bucket<E: From<io::Error>>(
         &mut self,
         name: &str,
@@ -77,13 +75,13 @@ impl<'a> Buckets<'a> {
         Ok(self.root.add(&mut self.pages, IS_BUCKET, name.as_bytes(), &bucket)?)
     }
 
-    /// The root's page, and the number of all pages.
+    /// Returns the root page number and the total page count.
     fn finish(mut self) -> io::Result<(u64, u64)> {
         Ok((self.root.finish(&mut self.pages)?, self.pages.next))
     }
 }
 
-/// A bucket's tree, of which each level has one page in the making; the leaves are the first level.
+/// A B+tree under construction, with one open node per level. Level 0 holds the leaves.
 struct Tree(Vec<Node>);
 
 impl Tree {
@@ -92,16 +90,16 @@ impl Tree {
     }
 
     fn add(&mut self, pages: &mut Pages<'_>, kind: u32, key: &[u8], value: &[u8]) -> io::Result<()> {
-        self.make_room(pages, 0, key.len() + value.len())?;
-        self.0[0].elements.push(Element { kind, page: 0, key: key.len(), value: value.len() });
+        self.flush_if_full(pages, 0, key.len() + value.len())?;
+        self.0[0].elements.push(Element { kind, page: 0, key_len: key.len(), value_len: value.len() });
         self.0[0].content.extend_from_slice(key);
         self.0[0].content.extend_from_slice(value);
         Ok(())
     }
 
-    /// Lets the page of a level go if there is no room in it, and tells the level above where it is.
-    fn make_room(&mut self, pages: &mut Pages<'_>, level: usize, content: usize) -> io::Result<()> {
-        if self.0[level].has_room(content) {
+    /// Writes a level's open node and links it into its parent if `content` more bytes would not fit.
+    fn flush_if_full(&mut self, pages: &mut Pages<'_>, level: usize, content: usize) -> io::Result<()> {
+        if self.0[level].fits(content) {
             return Ok(());
         }
         self.write(pages, level)
@@ -113,14 +111,14 @@ impl Tree {
         if self.0.len() == level + 1 {
             self.0.push(Node::new(BRANCH));
         }
-        self.make_room(pages, level + 1, first.len())?;
-        let above = &mut self.0[level + 1];
-        above.elements.push(Element { kind: 0, page, key: first.len(), value: 0 });
-        above.content.extend_from_slice(&first);
+        self.flush_if_full(pages, level + 1, first.len())?;
+        let parent = &mut self.0[level + 1];
+        parent.elements.push(Element { kind: 0, page, key_len: first.len(), value_len: 0 });
+        parent.content.extend_from_slice(&first);
         Ok(())
     }
 
-    /// Writes what is left of each level; returns the page of the root.
+    /// Flushes all levels and returns the root page number.
     fn finish(mut self, pages: &mut Pages<'_>) -> io::Result<u64> {
         let mut level = 0;
         while level + 1 < self.0.len() {
@@ -135,19 +133,19 @@ impl Tree {
 }
 
 struct Element {
-    /// In leaves.
+    /// The element's flags. Leaves only.
     kind: u32,
-    /// In branches.
+    /// The child page. Branches only.
     page: u64,
-    key: usize,
-    value: usize,
+    key_len: usize,
+    value_len: usize,
 }
 
-/// A page in the making.
+/// A tree node under construction.
 struct Node {
     kind: u16,
     elements: Vec<Element>,
-    /// Keys and values, one behind the other.
+    /// The concatenated keys and values.
     content: Vec<u8>,
 }
 
@@ -157,30 +155,31 @@ impl Node {
     }
 
     fn first_key(&self) -> &[u8] {
-        &self.content[..self.elements.first().map_or(0, |first| first.key)]
+        &self.content[..self.elements.first().map_or(0, |first| first.key_len)]
     }
 
-    fn has_room(&self, content: usize) -> bool {
+    fn fits(&self, content: usize) -> bool {
         let elements = (self.elements.len() + 1) * ELEMENT_BYTES;
         self.elements.is_empty() || HEADER_BYTES + elements + self.content.len() + content <= NODE_BYTES
     }
 
-    /// Writes the page and begins the next one; returns its number.
+    /// Writes and clears the node. Returns its page number.
     fn write(&mut self, pages: &mut Pages<'_>) -> io::Result<u64> {
         let bytes = HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.content.len();
-        let taken = bytes.div_ceil(PAGE_BYTES);
-        let (number, kind) = (pages.next, self.kind);
-        let overflow = number_of(taken - 1)?;
-        let header = Header { number, kind, elements: number_of(self.elements.len())?, overflow };
-        let mut page = Vec::with_capacity(taken * PAGE_BYTES);
+        let page_count = bytes.div_ceil(PAGE_BYTES);
+        let number = pages.next;
+        let kind = self.kind;
+        let overflow = to_field(page_count - 1)?;
+        let header = Header { number, kind, elements: to_field(self.elements.len())?, overflow };
+        let mut page = Vec::with_capacity(page_count * PAGE_BYTES);
         page.extend(header.encode());
-        let mut place = self.elements.len() * ELEMENT_BYTES;
+        let mut key_offset = self.elements.len() * ELEMENT_BYTES;
         for element in self.elements.drain(..) {
-            page.extend(element.encode(kind, place)?);
-            place = place + element.key + element.value - ELEMENT_BYTES;
+            page.extend(element.encode(kind, key_offset)?);
+            key_offset = key_offset + element.key_len + element.value_len - ELEMENT_BYTES;
         }
         page.append(&mut self.content);
-        page.resize(taken * PAGE_BYTES, 0);
+        page.resize(page_count * PAGE_BYTES, 0);
         pages.out.write_all(&page)?;
         pages.next += u64::from(overflow) + 1;
         Ok(number)
@@ -188,19 +187,20 @@ impl Node {
 }
 
 impl Element {
-    /// As it is in a page of this kind, with its key so many bytes behind its own beginning.
-    fn encode(&self, kind: u16, place: usize) -> io::Result<[u8; ELEMENT_BYTES]> {
-        let (place, key): (u32, u32) = (number_of(place)?, number_of(self.key)?);
+    /// Encodes the element for a page of `kind`. `key_offset` is relative to the element's start.
+    fn encode(&self, kind: u16, key_offset: usize) -> io::Result<[u8; ELEMENT_BYTES]> {
+        let key_offset: u32 = to_field(key_offset)?;
+        let key: u32 = to_field(self.key_len)?;
         let mut bytes = [0; ELEMENT_BYTES];
         if kind == BRANCH {
-            bytes[..4].copy_from_slice(&place.to_le_bytes());
+            bytes[..4].copy_from_slice(&key_offset.to_le_bytes());
             bytes[4..8].copy_from_slice(&key.to_le_bytes());
             bytes[8..].copy_from_slice(&self.page.to_le_bytes());
         } else {
             bytes[..4].copy_from_slice(&self.kind.to_le_bytes());
-            bytes[4..8].copy_from_slice(&place.to_le_bytes());
+            bytes[4..8].copy_from_slice(&key_offset.to_le_bytes());
             bytes[8..12].copy_from_slice(&key.to_le_bytes());
-            bytes[12..].copy_from_slice(&number_of::<u32>(self.value)?.to_le_bytes());
+            bytes[12..].copy_from_slice(&to_field::<u32>(self.value_len)?.to_le_bytes());
         }
         Ok(bytes)
     }

@@ -1,4 +1,4 @@
-//! A replica that holds something else than the others: found, put aside, and said to be so.
+//! Audits detect, quarantine and report a replica that diverges from the others.
 
 use chainfire_proto::etcdserverpb::StatusRequest;
 use tonic::Code;
@@ -10,12 +10,12 @@ use crate::{
 
 async fn start(cloud: &Cloud, mut config: chainfire_server::Config) -> Running {
     config.storage.audit_interval_ms = 300;
-    wait_for("the folder is free", async || cloud.start(config.clone()).await.ok()).await
+    wait_for("the data directory is unlocked", async || cloud.start(config.clone()).await.ok()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[ignore = "needs an idle host"]
-async fn altered_replica_is_quarantined_and_answers_nothing() {
+async fn altered_replica_is_quarantined_and_rejects_reads() {
     let cloud = Cloud::new();
     let members = [free_address(), free_address(), free_address()];
     let mut nodes = Vec::new();
@@ -36,8 +36,8 @@ async fn altered_replica_is_quarantined_and_answers_nothing() {
     let reason = wait_for("the replica is quarantined", async || quarantined(&nodes[2].process)).await;
     assert!(reason.starts_with("quarantined: at log index "), "{reason}");
 
-    let refused = nodes[2].range("k", "").await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
+    let read_error = nodes[2].range("k", "").await.unwrap_err();
+    assert_eq!(read_error.code(), Code::Unavailable, "{read_error:?}");
     let status = nodes[2].maintenance().status(StatusRequest {}).await.unwrap().into_inner();
     assert!(status.errors.iter().any(|error| error.starts_with("this node is quarantined: ")), "{status:?}");
     nodes[0].put("more", "1").await.unwrap();

@@ -1,4 +1,4 @@
-//! Users: who they are, and what they may do, at whichever node.
+//! Authentication and authorization across nodes.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use tonic::Code;
 
 use crate::{
     cloud::{Cloud, Running, wait_for},
-    users::{auth, enable, token, with},
+    users::{auth, enable, token, with_token},
 };
 
 fn put(key: &'static str) -> PutRequest {
@@ -27,24 +27,24 @@ fn get(key: &'static str) -> RangeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn token_of_one_node_is_good_at_every_node_and_allows_what_the_user_may() {
+async fn token_works_on_every_node_within_users_permissions() {
     let cloud = Cloud::new();
     let nodes = cloud.three().await;
     enable(&nodes[1]).await;
     let alice = token(&nodes[2], "alice", "alice's").await.unwrap();
     let forged = alice.replace(".alice", ".root");
     for node in &nodes {
-        node.kv().put(with(&alice, put("a"))).await.unwrap();
-        node.kv().range(with(&alice, get("a"))).await.unwrap();
-        let refused = [
-            node.kv().put(with(&alice, put("b"))).await.unwrap_err(),
-            node.kv().range(with(&alice, get("b"))).await.unwrap_err(),
-            auth(node).user_list(with(&alice, AuthUserListRequest {})).await.unwrap_err(),
+        node.kv().put(with_token(&alice, put("a"))).await.unwrap();
+        node.kv().range(with_token(&alice, get("a"))).await.unwrap();
+        let errors = [
+            node.kv().put(with_token(&alice, put("b"))).await.unwrap_err(),
+            node.kv().range(with_token(&alice, get("b"))).await.unwrap_err(),
+            auth(node).user_list(with_token(&alice, AuthUserListRequest {})).await.unwrap_err(),
             node.kv().put(put("a")).await.unwrap_err(),
-            node.kv().put(with(&forged, put("a"))).await.unwrap_err(),
+            node.kv().put(with_token(&forged, put("a"))).await.unwrap_err(),
             token(node, "alice", "guessed").await.unwrap_err(),
         ];
-        let codes = refused.map(|status| (status.code(), status.message().to_owned()));
+        let codes = errors.map(|status| (status.code(), status.message().to_owned()));
         let expected = [
             (Code::PermissionDenied, "etcdserver: permission denied"),
             (Code::PermissionDenied, "etcdserver: permission denied"),
@@ -53,7 +53,7 @@ async fn token_of_one_node_is_good_at_every_node_and_allows_what_the_user_may() 
             (Code::Unauthenticated, "etcdserver: invalid auth token"),
             (Code::InvalidArgument, "etcdserver: authentication failed, invalid user ID or password"),
         ];
-        assert_eq!(codes, expected.map(|(code, words)| (code, words.to_owned())));
+        assert_eq!(codes, expected.map(|(code, message)| (code, message.to_owned())));
     }
     for node in nodes {
         node.stop().await;
@@ -61,72 +61,79 @@ async fn token_of_one_node_is_good_at_every_node_and_allows_what_the_user_may() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_knows_what_they_may_do_and_root_what_everybody_may() {
+async fn user_reads_own_roles_and_root_reads_all() {
     let cloud = Cloud::new();
     let node = cloud.single().await;
-    let new = auth(&node).auth_status(AuthStatusRequest {}).await.unwrap().into_inner();
-    assert_eq!((new.enabled, new.auth_revision), (false, 1));
+    let initial = auth(&node).auth_status(AuthStatusRequest {}).await.unwrap().into_inner();
+    assert_eq!((initial.enabled, initial.auth_revision), (false, 1));
     auth(&node).role_add(AuthRoleAddRequest { name: "root".to_owned() }).await.unwrap();
     enable(&node).await;
-    let (alice, root) =
-        (token(&node, "alice", "alice's").await.unwrap(), token(&node, "root", "root's").await.unwrap());
-    let of = |name: &str| AuthUserGetRequest { name: name.to_owned() };
-    assert_eq!(auth(&node).user_get(with(&alice, of("alice"))).await.unwrap().into_inner().roles, ["a"]);
-    let other = auth(&node).user_get(with(&alice, of("root"))).await.unwrap_err();
-    assert_eq!(other.code(), Code::PermissionDenied);
+    let alice = token(&node, "alice", "alice's").await.unwrap();
+    let root = token(&node, "root", "root's").await.unwrap();
+    let get_user = |name: &str| AuthUserGetRequest { name: name.to_owned() };
+    assert_eq!(
+        auth(&node).user_get(with_token(&alice, get_user("alice"))).await.unwrap().into_inner().roles,
+        ["a"]
+    );
+    let error = auth(&node).user_get(with_token(&alice, get_user("root"))).await.unwrap_err();
+    assert_eq!(error.code(), Code::PermissionDenied);
     let role = |name: &str| AuthRoleGetRequest { role: name.to_owned() };
-    assert_eq!(auth(&node).role_get(with(&alice, role("a"))).await.unwrap().into_inner().perm.len(), 1);
-    let everything =
+    assert_eq!(auth(&node).role_get(with_token(&alice, role("a"))).await.unwrap().into_inner().perm.len(), 1);
+    let full_access =
         Permission { perm_type: Type::Readwrite.into(), range_end: "\0".into(), ..Permission::default() };
-    let perm = auth(&node).role_get(with(&root, role("root"))).await.unwrap().into_inner().perm;
-    assert_eq!(perm, [everything]);
-    let users = auth(&node).user_list(with(&root, AuthUserListRequest {})).await.unwrap().into_inner().users;
+    let perm = auth(&node).role_get(with_token(&root, role("root"))).await.unwrap().into_inner().perm;
+    assert_eq!(perm, [full_access]);
+    let users =
+        auth(&node).user_list(with_token(&root, AuthUserListRequest {})).await.unwrap().into_inner().users;
     assert_eq!(users, ["alice", "root"]);
-    let status = auth(&node).auth_status(with(&root, AuthStatusRequest {})).await.unwrap().into_inner();
+    let status = auth(&node).auth_status(with_token(&root, AuthStatusRequest {})).await.unwrap().into_inner();
     assert!(status.enabled && status.auth_revision > 1);
-    auth(&node).auth_disable(with(&root, AuthDisableRequest {})).await.unwrap();
+    auth(&node).auth_disable(with_token(&root, AuthDisableRequest {})).await.unwrap();
     node.kv().put(put("anything")).await.unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_password_makes_old_tokens_worthless_and_nobody_elses() {
+async fn password_change_invalidates_only_that_users_tokens() {
     let cloud = Cloud::new();
     let node = cloud.single().await;
     enable(&node).await;
-    let (alice, root) =
-        (token(&node, "alice", "alice's").await.unwrap(), token(&node, "root", "root's").await.unwrap());
-    let (name, password) = ("alice".to_owned(), "new".to_owned());
+    let alice = token(&node, "alice", "alice's").await.unwrap();
+    let root = token(&node, "root", "root's").await.unwrap();
+    let name = "alice".to_owned();
+    let password = "new".to_owned();
     let change = AuthUserChangePasswordRequest { name, password, ..AuthUserChangePasswordRequest::default() };
-    auth(&node).user_change_password(with(&root, change)).await.unwrap();
-    let old = node.kv().put(with(&alice, put("a"))).await.unwrap_err();
-    assert_eq!(old.message(), "etcdserver: invalid auth token");
+    auth(&node).user_change_password(with_token(&root, change)).await.unwrap();
+    let error = node.kv().put(with_token(&alice, put("a"))).await.unwrap_err();
+    assert_eq!(error.message(), "etcdserver: invalid auth token");
     let alice = token(&node, "alice", "new").await.unwrap();
-    node.kv().put(with(&alice, put("a"))).await.unwrap();
-    node.kv().put(with(&root, put("b"))).await.unwrap();
+    node.kv().put(with_token(&alice, put("a"))).await.unwrap();
+    node.kv().put(with_token(&root, put("b"))).await.unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn token_that_is_not_used_for_its_lifetime_is_worthless_and_another_one_is_to_be_had() {
+async fn idle_token_expires_and_can_be_reissued() {
     let cloud = Cloud::new();
     let node = cloud.single_with(|config| config.client.token_ttl_s = 1).await;
     enable(&node).await;
-    let (first, given) = (token(&node, "alice", "alice's").await.unwrap(), Instant::now());
-    wait_for("its time is over", async || (given.elapsed() > Duration::from_secs(1)).then_some(())).await;
-    let ended = node.kv().put(with(&first, put("a"))).await.unwrap_err();
-    assert_eq!((ended.code(), ended.message()), (Code::Unauthenticated, "etcdserver: invalid auth token"));
-    let used = async || {
+    let first = token(&node, "alice", "alice's").await.unwrap();
+    let issued_at = Instant::now();
+    wait_for("the token expires", async || (issued_at.elapsed() > Duration::from_secs(1)).then_some(()))
+        .await;
+    let error = node.kv().put(with_token(&first, put("a"))).await.unwrap_err();
+    assert_eq!((error.code(), error.message()), (Code::Unauthenticated, "etcdserver: invalid auth token"));
+    let use_new_token = async || {
         let next = token(&node, "alice", "alice's").await.unwrap();
-        // On a slow machine its time may be over already.
-        node.kv().put(with(&next, put("a"))).await.ok()
+        // On a slow host the new token may expire before it is used.
+        node.kv().put(with_token(&next, put("a"))).await.ok()
     };
-    wait_for("another one is used in time", used).await;
+    wait_for("a new token is accepted", use_new_token).await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn user_without_a_token_is_who_the_certificate_names() {
+async fn client_certificate_identifies_user_without_token() {
     let cloud = Cloud::new();
     let nodes = cloud.three().await;
     let by_certificate =
@@ -135,22 +142,24 @@ async fn user_without_a_token_is_who_the_certificate_names() {
     enable(&nodes[0]).await;
     let root = token(&nodes[0], "root", "root's").await.unwrap();
     for node in &nodes {
-        wait_for("the node knows of the users", async || node.kv().put(with(&root, put("b"))).await.ok())
-            .await;
+        wait_for("the node has applied the users", async || {
+            node.kv().put(with_token(&root, put("b"))).await.ok()
+        })
+        .await;
         let mut alice = by_certificate(node, "alice");
         alice.put(put("a")).await.unwrap();
         alice.range(get("a")).await.unwrap();
-        // Whoever sends a token is who that says.
-        alice.put(with(&root, put("b"))).await.unwrap();
-        let refused = [
+        // A token takes precedence over the certificate.
+        alice.put(with_token(&root, put("b"))).await.unwrap();
+        let errors = [
             alice.put(put("b")).await.unwrap_err(),
             alice.range(get("b")).await.unwrap_err(),
             by_certificate(node, "nobody").range(get("a")).await.unwrap_err(),
             by_certificate(node, "nobody").put(put("a")).await.unwrap_err(),
             by_certificate(node, "").range(get("a")).await.unwrap_err(),
-            alice.put(with("forged", put("a"))).await.unwrap_err(),
+            alice.put(with_token("forged", put("a"))).await.unwrap_err(),
         ];
-        let codes = refused.map(|status| (status.code(), status.message().to_owned()));
+        let codes = errors.map(|status| (status.code(), status.message().to_owned()));
         let expected = [
             (Code::PermissionDenied, "etcdserver: permission denied"),
             (Code::PermissionDenied, "etcdserver: permission denied"),
@@ -159,12 +168,12 @@ async fn user_without_a_token_is_who_the_certificate_names() {
             (Code::InvalidArgument, "etcdserver: user name is empty"),
             (Code::Unauthenticated, "etcdserver: invalid auth token"),
         ];
-        assert_eq!(codes, expected.map(|(code, words)| (code, words.to_owned())));
+        assert_eq!(codes, expected.map(|(code, message)| (code, message.to_owned())));
     }
-    let mut nobody = AuthClient::new(cloud.channel(&nodes[0].config, &cloud.person("nobody")));
-    let refused = nobody.user_list(AuthUserListRequest {}).await.unwrap_err();
+    let mut unknown_user = AuthClient::new(cloud.channel(&nodes[0].config, &cloud.person("nobody")));
+    let error = unknown_user.user_list(AuthUserListRequest {}).await.unwrap_err();
     assert_eq!(
-        (refused.code(), refused.message()),
+        (error.code(), error.message()),
         (Code::FailedPrecondition, "etcdserver: user name not found")
     );
     for node in nodes {
@@ -173,7 +182,7 @@ async fn user_without_a_token_is_who_the_certificate_names() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificate_counts_only_where_everybody_must_show_one() {
+async fn client_certificate_is_ignored_without_mutual_tls() {
     let cloud = Cloud::new();
     let node = cloud.single_with(|config| config.client.tls = OpenTls::Server).await;
     enable(&node).await;

@@ -38,23 +38,23 @@ impl Deref for Cloud {
     }
 }
 
-/// One node, and where its clients find it.
+/// A running node and a channel to its client port.
 pub(crate) struct Running {
     pub(crate) process: Process,
     pub(crate) config: Config,
     pub(crate) channel: Channel,
 }
 
-/// An address that nothing listens on at the moment, and that is given once. Its port is below those that the kernel gives to
-/// outgoing connections, so that none of them gets it before a node listens there.
+/// Returns an unused address, never the same one twice. The port is below the ephemeral range, so an outgoing
+/// connection cannot take it before the node binds it.
 pub(crate) fn free_address() -> SocketAddr {
     static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
-    // Tests that run at once are processes whose numbers are close to each other.
+    // Concurrent tests are processes with nearby PIDs, so this gives each its own port range.
     let first = 10_000 + u16::try_from(std::process::id() % 20).unwrap() * 1_000;
-    let draw = || SocketAddr::from(([127, 0, 0, 1], rand::random_range(first..first + 1_000)));
-    let mut given = GIVEN.lock().unwrap();
-    let mut draws = repeat_with(draw).take(1_000);
-    draws.find(|address| TcpListener::bind(address).is_ok() && given.insert(*address)).unwrap()
+    let random_address = || SocketAddr::from(([127, 0, 0, 1], rand::random_range(first..first + 1_000)));
+    let mut allocated = GIVEN.lock().unwrap();
+    let mut candidates = repeat_with(random_address).take(1_000);
+    candidates.find(|address| TcpListener::bind(address).is_ok() && allocated.insert(*address)).unwrap()
 }
 
 impl Cloud {
@@ -64,7 +64,7 @@ impl Cloud {
         Self { authority, own }
     }
 
-    /// A node at this address for its peers, with these first members.
+    /// The configuration of a node with peer address `address` and these initial members.
     pub(crate) fn config(&self, id: u64, address: SocketAddr, members: &[SocketAddr]) -> Config {
         let mut config = Config::default();
         config.server.listen = address;
@@ -84,19 +84,19 @@ impl Cloud {
         Ok(Running { process, config, channel })
     }
 
-    /// A connection to etcd's port with these credentials, made when it is first used.
+    /// A lazy channel to the node's client port.
     pub(crate) fn channel(&self, config: &Config, credentials: &ClientTls) -> Channel {
         let scheme = if config.client.tls == OpenTls::Off { "http" } else { "https" };
         let url = format!("{scheme}://{}", config.client.listen);
         credentials.endpoint(&url).unwrap().connect_lazy()
     }
 
-    /// A cluster of one node.
+    /// Starts a single-node cluster.
     pub(crate) async fn single(&self) -> Running {
         self.single_with(|_| {}).await
     }
 
-    /// The same, configured otherwise.
+    /// Starts a single-node cluster with a modified configuration.
     pub(crate) async fn single_with(&self, configure: impl FnOnce(&mut Config)) -> Running {
         let address = free_address();
         let mut config = self.config(1, address, &[address]);
@@ -106,7 +106,7 @@ impl Cloud {
         running
     }
 
-    /// A cluster of three, the leader first.
+    /// Starts a three-node cluster. The leader comes first.
     pub(crate) async fn three(&self) -> Vec<Running> {
         let members = [free_address(), free_address(), free_address()];
         let mut nodes = Vec::new();
@@ -121,13 +121,16 @@ impl Cloud {
         nodes
     }
 
-    /// The certificate of a person.
+    /// Issues a client certificate for a user.
     pub(crate) fn person(&self, name: &str) -> ClientTls {
-        let own = pki::issue_to_person(&self.ca, name, Validity::days(1).unwrap()).unwrap();
-        ClientTls { identity_pem: Some((own.cert_pem.into(), own.key_pem.into())), ..self.anonymous() }
+        let certificate = pki::issue_to_person(&self.ca, name, Validity::days(1).unwrap()).unwrap();
+        ClientTls {
+            identity_pem: Some((certificate.cert_pem.into(), certificate.key_pem.into())),
+            ..self.anonymous()
+        }
     }
 
-    /// The certificate of a service of this cloud.
+    /// Client credentials with a service certificate from this cloud's CA.
     pub(crate) fn member(&self) -> ClientTls {
         self.service("flashdns")
     }
@@ -155,7 +158,7 @@ impl Running {
         MaintenanceClient::new(self.channel.clone())
     }
 
-    /// The node that leads, as this one knows.
+    /// Waits until this node knows a leader and returns its ID.
     pub(crate) async fn leader(&self) -> u64 {
         wait_for("there is a leader", async || {
             let status = self.maintenance().status(StatusRequest {}).await.ok()?;
@@ -165,21 +168,23 @@ impl Running {
     }
 
     pub(crate) async fn put(&self, key: &str, value: &str) -> Result<i64, Status> {
-        let (key, value) = (key.to_owned().into(), value.to_owned().into());
-        let answer = self.kv().put(PutRequest { key, value, ..PutRequest::default() }).await?;
-        Ok(answer.into_inner().header.unwrap().revision)
+        let key = key.to_owned().into();
+        let value = value.to_owned().into();
+        let response = self.kv().put(PutRequest { key, value, ..PutRequest::default() }).await?;
+        Ok(response.into_inner().header.unwrap().revision)
     }
 
     pub(crate) async fn range(&self, key: &str, range_end: &str) -> Result<RangeResponse, Status> {
-        let (key, range_end) = (key.to_owned().into(), range_end.to_owned().into());
-        let answer = self.kv().range(RangeRequest { key, range_end, ..RangeRequest::default() }).await?;
-        Ok(answer.into_inner())
+        let key = key.to_owned().into();
+        let range_end = range_end.to_owned().into();
+        let response = self.kv().range(RangeRequest { key, range_end, ..RangeRequest::default() }).await?;
+        Ok(response.into_inner())
     }
 
     /// The value of a key.
     pub(crate) async fn get(&self, key: &str) -> Option<String> {
-        let found = self.range(key, "").await.unwrap().kvs.into_iter().next()?;
-        Some(String::from_utf8(found.value.into()).unwrap())
+        let record = self.range(key, "").await.unwrap().kvs.into_iter().next()?;
+        Some(String::from_utf8(record.value.into()).unwrap())
     }
 
     pub(crate) async fn stop(self) {

@@ -10,7 +10,7 @@ use crate::{
     damaged_files::overwrite,
 };
 
-/// A value that compression leaves as it is.
+/// An incompressible value, so that it can be found in the files.
 const MARKED: &str = "Zq7#kP2!vX9@mB4$";
 
 /// Stops a node and waits until it has closed its database.
@@ -65,7 +65,7 @@ async fn single_node_skips_the_revisions_of_a_lost_tail() {
     assert_eq!(node.get("k").await.unwrap(), "intact");
     assert!(node.put("k", "new").await.unwrap() > lost_revision);
     let request = RangeRequest { key: "k".into(), revision: lost_revision, ..RangeRequest::default() };
-    let refused = node.kv().range(request).await.unwrap_err();
-    assert!(refused.message().contains("compacted"), "{refused:?}");
+    let error = node.kv().range(request).await.unwrap_err();
+    assert!(error.message().contains("compacted"), "{error:?}");
     node.stop().await;
 }

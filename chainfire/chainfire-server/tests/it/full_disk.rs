@@ -1,4 +1,5 @@
-//! A disk that fills up: etcd's refusal, reads that go on, nothing lost, and writes that resume by themselves.
+//! On a full disk, writes fail with etcd's error, reads continue and no data is lost. Writes resume once
+//! space is freed.
 
 use chainfire_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, StatusRequest};
 use chainfire_server::Config;
@@ -11,10 +12,10 @@ use crate::{
     http,
 };
 
-/// What etcd says when its disk is full.
-const REFUSAL: &str = "etcdserver: mvcc: database space exceeded";
+/// etcd's error message for a full disk.
+const NO_SPACE_MESSAGE: &str = "etcdserver: mvcc: database space exceeded";
 
-/// A node with a disk of its own.
+/// Starts a node with its data directory on `disk`.
 async fn node_on(cloud: &Cloud, disk: &Disk) -> Running {
     let configure = |config: &mut Config| {
         config.node.data_dir = disk.path().join("data");
@@ -24,7 +25,7 @@ async fn node_on(cloud: &Cloud, disk: &Disk) -> Running {
     cloud.single_with(configure).await
 }
 
-/// What `etcdctl alarm list` and `etcdctl endpoint status` show.
+/// The alarms and errors shown by `etcdctl alarm list` and `etcdctl endpoint status`.
 async fn alarms(node: &Running) -> (Vec<AlarmType>, Vec<String>) {
     let list = node.maintenance().alarm(AlarmRequest::default()).await.unwrap().into_inner().alarms;
     let errors = node.maintenance().status(StatusRequest {}).await.unwrap().into_inner().errors;
@@ -33,21 +34,22 @@ async fn alarms(node: &Running) -> (Vec<AlarmType>, Vec<String>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn full_disk_loses_nothing_and_writes_resume_when_there_is_room() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(200));
+async fn full_disk_loses_no_data_and_writes_resume() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(200);
     let node = node_on(&cloud, &disk).await;
     node.put("before", "1").await.unwrap();
     disk.fill();
-    let refused = wait_for("writes are refused", async || node.put("meanwhile", "1").await.err()).await;
-    assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, REFUSAL));
+    let error = wait_for("writes are refused", async || node.put("meanwhile", "1").await.err()).await;
+    assert_eq!((error.code(), error.message()), (Code::ResourceExhausted, NO_SPACE_MESSAGE));
     assert_eq!(node.get("before").await.as_deref(), Some("1"));
     assert_eq!(alarms(&node).await, (vec![AlarmType::Nospace], vec!["memberID:1 alarm:NOSPACE ".to_owned()]));
-    let unwell = r#"{"health":"false","reason":"ALARM NOSPACE"}"#;
-    assert_eq!(http::get(&node, "/health").await, (503, unwell.to_owned()));
+    let unhealthy_body = r#"{"health":"false","reason":"ALARM NOSPACE"}"#;
+    assert_eq!(http::get(&node, "/health").await, (503, unhealthy_body.to_owned()));
     disk.free();
     wait_for("writes resume", async || node.put("after", "1").await.ok()).await;
-    let quiet = async || (alarms(&node).await == Default::default()).then_some(());
-    wait_for("there is no alarm any more", quiet).await;
+    let no_alarms = async || (alarms(&node).await == Default::default()).then_some(());
+    wait_for("the alarm clears", no_alarms).await;
     let config = node.config.clone();
     node.stop().await;
     let node = cloud.start(config).await.unwrap();
@@ -60,18 +62,19 @@ async fn full_disk_loses_nothing_and_writes_resume_when_there_is_room() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs root"]
-async fn compaction_gives_a_small_disk_that_history_has_filled_its_room_back() {
-    let (cloud, disk) = (Cloud::new(), Disk::of_mib(300));
+async fn compaction_reclaims_space_on_full_disk() {
+    let cloud = Cloud::new();
+    let disk = Disk::of_mib(300);
     let node = node_on(&cloud, &disk).await;
     let value: String = (0..1 << 20).map(|_| char::from(rand::random_range(b' '..=b'~'))).collect();
     let mut revision = 0;
-    let refused = loop {
+    let error = loop {
         match node.put("large", &value).await {
-            Ok(written) => revision = written,
-            Err(refused) => break refused,
+            Ok(new_revision) => revision = new_revision,
+            Err(error) => break error,
         }
     };
-    assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, REFUSAL));
+    assert_eq!((error.code(), error.message()), (Code::ResourceExhausted, NO_SPACE_MESSAGE));
     let compaction = CompactionRequest { revision, physical: false };
     node.kv().compact(compaction).await.unwrap();
     wait_for("writes resume", async || node.put("after", "1").await.ok()).await;

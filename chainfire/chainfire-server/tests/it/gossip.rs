@@ -1,4 +1,4 @@
-//! Gossip of a server and an agent: whom they know, and how their keys are changed.
+//! Gossip between a server and an agent: membership and key rotation.
 
 use std::fs;
 
@@ -13,9 +13,9 @@ use tonic::{Code, service::interceptor::InterceptedService, transport::Channel};
 
 use crate::cloud::{Cloud, Running, free_address, wait_for};
 
-type Asked = GossipClient<InterceptedService<Channel, BearerToken>>;
+type AuthGossipClient = GossipClient<InterceptedService<Channel, BearerToken>>;
 
-/// A server, an agent that joined it, and what an administrator calls them with.
+/// A server, an agent that has joined it, and administrator credentials for both.
 struct Pair {
     server: Running,
     agent: Process,
@@ -43,7 +43,7 @@ impl Pair {
         let server = cloud.start(config).await.unwrap();
         server.ready().await;
         let administrator = ClientTls { token: Some(token), ..cloud.anonymous() };
-        let db1 = members(&mut asked(&administrator, address)).await;
+        let db1 = members(&mut gossip_client(&administrator, address)).await;
         let mut agent = AgentConfig { tls: cloud.tls("chainfire-agent"), ..AgentConfig::default() };
         agent.auth.tokens_file = Some(tokens);
         agent.gossip = gossip("web1", vec![db1[0].1.parse().unwrap()]);
@@ -52,83 +52,89 @@ impl Pair {
         Self { server, agent, administrator, key_file }
     }
 
-    fn server(&self) -> Asked {
-        asked(&self.administrator, self.server.config.server.listen)
+    fn server(&self) -> AuthGossipClient {
+        gossip_client(&self.administrator, self.server.config.server.listen)
     }
 
-    fn agent(&self) -> Asked {
-        asked(&self.administrator, self.agent.grpc_address())
+    fn agent(&self) -> AuthGossipClient {
+        gossip_client(&self.administrator, self.agent.grpc_address())
     }
 }
 
-fn asked(credentials: &ClientTls, address: std::net::SocketAddr) -> Asked {
+fn gossip_client(credentials: &ClientTls, address: std::net::SocketAddr) -> AuthGossipClient {
     let channel = credentials.endpoint(&format!("https://{address}")).unwrap().connect_lazy();
     GossipClient::new(InterceptedService::new(channel, credentials.bearer()))
 }
 
-/// Name, address and state of all whom a node knows.
-async fn members(node: &mut Asked) -> Vec<(String, String, State)> {
-    let answer = node.members(MembersRequest {}).await.unwrap().into_inner();
-    answer
+/// The name, address and state of each member that a node knows.
+async fn members(node: &mut AuthGossipClient) -> Vec<(String, String, State)> {
+    let response = node.members(MembersRequest {}).await.unwrap().into_inner();
+    response
         .members
         .iter()
         .map(|member| (member.name.clone(), member.address.clone(), member.state()))
         .collect()
 }
 
-async fn until_known(node: Asked, name: &str, wanted: State) {
-    wait_for(&format!("{name} is {wanted:?}"), async || {
-        let known = members(&mut node.clone()).await;
-        known.iter().any(|(found, _, state)| found == name && *state == wanted).then_some(())
+async fn wait_for_state(node: AuthGossipClient, name: &str, expected: State) {
+    wait_for(&format!("{name} is {expected:?}"), async || {
+        let member_list = members(&mut node.clone()).await;
+        member_list
+            .iter()
+            .any(|(member_name, _, state)| member_name == name && *state == expected)
+            .then_some(())
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn server_and_agent_know_each_other_and_who_leaves_is_known_to_have_left() {
+async fn server_and_agent_discover_each_other_and_detect_leave() {
     let cloud = Cloud::new();
     let pair = Pair::start(&cloud).await;
-    until_known(pair.server(), "web1", State::Alive).await;
-    until_known(pair.agent(), "db1", State::Alive).await;
+    wait_for_state(pair.server(), "web1", State::Alive).await;
+    wait_for_state(pair.agent(), "db1", State::Alive).await;
     let clients = cloud.channel(&pair.server.config, &cloud.anonymous());
-    let told = GossipClient::new(clients.clone()).members(MembersRequest {}).await.unwrap().into_inner();
-    let web1 = told.members.iter().find(|member| member.name == "web1").unwrap();
+    let response = GossipClient::new(clients.clone()).members(MembersRequest {}).await.unwrap().into_inner();
+    let web1 = response.members.iter().find(|member| member.name == "web1").unwrap();
     assert_eq!(web1.addresses, [pair.agent.grpc_address().to_string()]);
     assert_eq!(web1.services, ["chainfire-agent"]);
     assert!(web1.since_ms > 0 && web1.generation > 0);
-    let refused = GossipClient::new(clients).list_keys(ListKeysRequest {}).await.unwrap_err();
-    assert_eq!(refused.code(), Code::Unauthenticated, "keys are nobody's on etcd's port");
+    let error = GossipClient::new(clients).list_keys(ListKeysRequest {}).await.unwrap_err();
+    assert_eq!(error.code(), Code::Unauthenticated, "key operations are denied on the client port");
     monitoring::check("chainfire", pair.server.process.admin_address());
     pair.agent.stop().await.unwrap();
-    until_known(asked(&pair.administrator, pair.server.config.server.listen), "web1", State::Left).await;
+    wait_for_state(gossip_client(&pair.administrator, pair.server.config.server.listen), "web1", State::Left)
+        .await;
     pair.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn keys_are_changed_by_administrators_alone_and_outlive_the_process() {
+async fn key_rotation_requires_admin_and_is_persisted() {
     let cloud = Cloud::new();
     let pair = Pair::start(&cloud).await;
-    until_known(pair.agent(), "db1", State::Alive).await;
+    wait_for_state(pair.agent(), "db1", State::Alive).await;
     let old = pair.agent().list_keys(ListKeysRequest {}).await.unwrap().into_inner().ids;
     let key = AddKeyRequest { key: vec![2; 32].into() };
-    let service = asked(&cloud.member(), pair.agent.grpc_address()).add_key(key.clone()).await.unwrap_err();
-    assert_eq!(service.code(), Code::PermissionDenied);
+    let denied_error =
+        gossip_client(&cloud.member(), pair.agent.grpc_address()).add_key(key.clone()).await.unwrap_err();
+    assert_eq!(denied_error.code(), Code::PermissionDenied);
     let both = pair.agent().add_key(key.clone()).await.unwrap().into_inner().ids;
     pair.server().add_key(key).await.unwrap();
     let new = both.iter().find(|id| !old.contains(id)).unwrap().clone();
-    let early = pair.agent().remove_key(RemoveKeyRequest { id: old[0].clone() }).await.unwrap_err();
-    assert_eq!(early.code(), Code::FailedPrecondition, "{early:?}");
+    let in_use_error = pair.agent().remove_key(RemoveKeyRequest { id: old[0].clone() }).await.unwrap_err();
+    assert_eq!(in_use_error.code(), Code::FailedPrecondition, "{in_use_error:?}");
     for mut node in [pair.agent(), pair.server()] {
         node.use_key(UseKeyRequest { id: new.clone() }).await.unwrap();
     }
     for mut node in [pair.agent(), pair.server()] {
-        let left = node.remove_key(RemoveKeyRequest { id: old[0].clone() }).await.unwrap().into_inner().ids;
-        assert_eq!(left, std::slice::from_ref(&new));
+        let remaining =
+            node.remove_key(RemoveKeyRequest { id: old[0].clone() }).await.unwrap().into_inner().ids;
+        assert_eq!(remaining, std::slice::from_ref(&new));
     }
-    until_known(pair.server(), "web1", State::Alive).await;
-    // 32 times 2 in base64.
-    let written = fs::read_to_string(&pair.key_file).unwrap();
-    assert_eq!(written, "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=\n");
+    wait_for_state(pair.server(), "web1", State::Alive).await;
+    // `[2; 32]` in base64.
+    let contents = fs::read_to_string(&pair.key_file).unwrap();
+    assert_eq!(contents, "AgICAgICAgICAgICAgICAgICAgICAgICAgICAgICAgI=\n");
     pair.agent.stop().await.unwrap();
     pair.server.stop().await;
 }

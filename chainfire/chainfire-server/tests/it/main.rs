@@ -1,7 +1,7 @@
-//! Real nodes in this process: TLS between them and before etcd's port, databases in temporary folders, clients made of
-//! etcd's own protobuf.
+//! Tests with real in-process nodes: TLS on both ports, databases in temporary directories, and clients
+//! generated from etcd's protobuf files.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a helper that fails is a test that fails")]
+#![expect(clippy::unwrap_used, clippy::panic, reason = "test helpers fail by panicking")]
 
 #[path = "../../../../flaredb/flaredb-node/tests/support/altered.rs"]
 mod altered;

@@ -1,4 +1,4 @@
-//! A copy of everything, out of one cluster and into another one, also one of etcd's.
+//! Saving snapshots and restoring them into a new cluster, including one saved by etcd.
 
 use std::{fs, path::PathBuf, time::SystemTime};
 
@@ -17,27 +17,31 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     cloud::{Cloud, Running, free_address, wait_for},
-    streams::{closed, create, next},
-    users::{enable, token, with},
+    streams::{create, half_closed_watch, next},
+    users::{enable, token, with_token},
 };
 
 /// Saved by etcd 3.4.23; its history is compacted up to revision 20.
-const ETCDS: &[u8] = include_bytes!("../../src/snapshot_file/etcd-3.4.db");
+const ETCD_SNAPSHOT: &[u8] = include_bytes!("../../src/snapshot_file/etcd-3.4.db");
 
 async fn save(node: &Running, token: &str) -> Vec<u8> {
-    let request = with(token, SnapshotRequest {});
-    let mut pieces = node.maintenance().snapshot(request).await.unwrap().into_inner();
-    let (mut file, mut ends) = (Vec::new(), Vec::new());
-    while let Some(piece) = pieces.message().await.unwrap() {
-        file.extend(piece.blob);
-        ends.push(file.len() as u64 + piece.remaining_bytes);
+    let request = with_token(token, SnapshotRequest {});
+    let mut chunks = node.maintenance().snapshot(request).await.unwrap().into_inner();
+    let mut file = Vec::new();
+    let mut announced_sizes = Vec::new();
+    while let Some(chunk) = chunks.message().await.unwrap() {
+        file.extend(chunk.blob);
+        announced_sizes.push(file.len() as u64 + chunk.remaining_bytes);
     }
-    let whole = file.len() as u64;
-    assert!(ends.iter().all(|end| *end == whole), "{whole} bytes, and the pieces said {ends:?}");
+    let size = file.len() as u64;
+    assert!(
+        announced_sizes.iter().all(|end| *end == size),
+        "{size} bytes, but the chunks announced {announced_sizes:?}"
+    );
     file
 }
 
-/// What makes the folder of this node.
+/// The restore arguments for this node.
 fn args(snapshot: PathBuf, config: &Config) -> Args {
     Args {
         snapshot,
@@ -48,8 +52,8 @@ fn args(snapshot: PathBuf, config: &Config) -> Args {
     }
 }
 
-/// A cluster of one node that begins with a file.
-async fn begin(cloud: &Cloud, file: &[u8]) -> Running {
+/// Restores `file` and starts a single-node cluster from it.
+async fn start_from_snapshot(cloud: &Cloud, file: &[u8]) -> Running {
     fs::write(cloud.path("saved.db"), file).unwrap();
     let address = free_address();
     let mut config = cloud.config(1, address, &[address]);
@@ -68,7 +72,7 @@ async fn leases(node: &Running) -> Vec<i64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn new_cluster_begins_with_what_the_old_one_had_and_so_does_a_node_that_joins_it() {
+async fn restored_data_is_served_and_replicated_to_new_member() {
     let cloud = Cloud::new();
     let old = cloud.single().await;
     for number in 0..200 {
@@ -78,7 +82,7 @@ async fn new_cluster_begins_with_what_the_old_one_had_and_so_does_a_node_that_jo
     let records = old.range("k/", "k0").await.unwrap().kvs;
     let file = save(&old, "").await;
     old.stop().await;
-    let first = begin(&cloud, &file).await;
+    let first = start_from_snapshot(&cloud, &file).await;
     assert_eq!(first.get("last").await.as_deref(), Some("1"));
     assert_eq!(first.range("k/", "k0").await.unwrap().kvs, records);
     assert_eq!(first.put("new", "1").await.unwrap(), revision + 1);
@@ -87,7 +91,7 @@ async fn new_cluster_begins_with_what_the_old_one_had_and_so_does_a_node_that_jo
     let id = first.cluster().member_add(request).await.unwrap().into_inner().member.unwrap().id;
     let second = cloud.start(cloud.config(id, address, &[])).await.unwrap();
     second.ready().await;
-    wait_for("the new node has it all", async || {
+    wait_for("the new node has all keys", async || {
         (second.range("k/", "k0").await.ok()?.count == 200 && second.get("new").await.is_some()).then_some(())
     })
     .await;
@@ -96,7 +100,7 @@ async fn new_cluster_begins_with_what_the_old_one_had_and_so_does_a_node_that_jo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn leases_go_on_to_end_and_users_to_show_their_passwords_in_the_new_cluster() {
+async fn restore_preserves_leases_and_users() {
     let cloud = Cloud::new();
     let old = cloud.single().await;
     let grant = LeaseGrantRequest { ttl: 5, id: 7 };
@@ -106,24 +110,24 @@ async fn leases_go_on_to_end_and_users_to_show_their_passwords_in_the_new_cluste
     enable(&old).await;
     let file = save(&old, &token(&old, "root", "root's").await.unwrap()).await;
     old.stop().await;
-    let new = begin(&cloud, &file).await;
-    // The first leader makes the key of tokens.
-    let alice = wait_for("alice is let in", async || token(&new, "alice", "alice's").await.ok()).await;
-    wait_for("the lease ends with its key", async || {
+    let new = start_from_snapshot(&cloud, &file).await;
+    // The first leader creates the token signing key.
+    let alice = wait_for("alice can authenticate", async || token(&new, "alice", "alice's").await.ok()).await;
+    wait_for("the lease expires and its key is deleted", async || {
         let range = RangeRequest { key: "a/leased".into(), ..RangeRequest::default() };
-        let found = new.kv().range(with(&alice, range)).await.ok()?;
-        found.into_inner().kvs.is_empty().then_some(())
+        let response = new.kv().range(with_token(&alice, range)).await.ok()?;
+        response.into_inner().kvs.is_empty().then_some(())
     })
     .await;
     new.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn cluster_begins_with_what_etcd_has_saved() {
+async fn etcd_snapshot_is_restored() {
     let cloud = Cloud::new();
-    let node = begin(&cloud, ETCDS).await;
-    let found = node.range("k/1", "").await.unwrap();
-    let again = KeyValue {
+    let node = start_from_snapshot(&cloud, ETCD_SNAPSHOT).await;
+    let response = node.range("k/1", "").await.unwrap();
+    let expected = KeyValue {
         key: "k/1".into(),
         value: "again".into(),
         create_revision: 2,
@@ -131,32 +135,32 @@ async fn cluster_begins_with_what_etcd_has_saved() {
         version: 2,
         lease: 0,
     };
-    assert_eq!((found.header.unwrap().revision, found.kvs), (35, vec![again]));
+    assert_eq!((response.header.unwrap().revision, response.kvs), (35, vec![expected]));
     assert_eq!(node.range("k/", "k0").await.unwrap().count, 28);
     let leased = node.range("leased", "").await.unwrap().kvs.remove(0);
     assert_eq!(leases(&node).await, [leased.lease]);
-    let at = |revision| RangeRequest { key: "k/1".into(), revision, ..RangeRequest::default() };
-    let before = node.kv().range(at(33)).await.unwrap().into_inner().kvs.remove(0);
-    assert_eq!((&before.value[..], before.mod_revision), (&b"v1"[..], 2));
-    let forgotten = node.kv().range(at(19)).await.unwrap_err();
-    assert!(forgotten.message().contains("compacted"), "{forgotten}");
-    enable_of_etcd(&node).await;
+    let read_at = |revision| RangeRequest { key: "k/1".into(), revision, ..RangeRequest::default() };
+    let previous = node.kv().range(read_at(33)).await.unwrap().into_inner().kvs.remove(0);
+    assert_eq!((&previous.value[..], previous.mod_revision), (&b"v1"[..], 2));
+    let error = node.kv().range(read_at(19)).await.unwrap_err();
+    assert!(error.message().contains("compacted"), "{error}");
+    check_etcd_passwords(&node).await;
     node.stop().await;
 }
 
-/// Etcd's hashes of passwords are good here.
-async fn enable_of_etcd(node: &Running) {
+/// Checks that password hashes created by etcd are accepted.
+async fn check_etcd_passwords(node: &Running) {
     use chainfire_proto::etcdserverpb::{AuthEnableRequest, AuthUserGrantRoleRequest};
     let grant = AuthUserGrantRoleRequest { user: "root".to_owned(), role: "root".to_owned() };
     crate::users::auth(node).user_grant_role(grant).await.unwrap();
     crate::users::auth(node).auth_enable(AuthEnableRequest {}).await.unwrap();
     let bob = token(node, "bob", "pw").await.unwrap();
     let range = RangeRequest { key: "k/1".into(), ..RangeRequest::default() };
-    assert_eq!(node.kv().range(with(&bob, range)).await.unwrap().into_inner().count, 1);
+    assert_eq!(node.kv().range(with_token(&bob, range)).await.unwrap().into_inner().count, 1);
 }
 
-/// Restores a file by the choices of the command line.
-fn restored(cloud: &Cloud, file: &[u8], choices: Choices) -> Result<(Config, i64), RestoreError> {
+/// Restores `file` with the given options. Returns the node's configuration and revision.
+fn restore_file(cloud: &Cloud, file: &[u8], choices: Choices) -> Result<(Config, i64), RestoreError> {
     fs::write(cloud.path("saved.db"), file).unwrap();
     let address = free_address();
     let mut config = cloud.config(1, address, &[address]);
@@ -166,70 +170,70 @@ fn restored(cloud: &Cloud, file: &[u8], choices: Choices) -> Result<(Config, i64
 }
 
 #[test]
-fn database_of_a_dead_etcd_is_restored_by_whoever_says_that_nothing_can_check_it() {
+fn raw_etcd_database_requires_skip_hash_check() {
     let cloud = Cloud::new();
-    let bare = &ETCDS[..ETCDS.len() - 32];
-    let error = restored(&cloud, bare, Choices::default()).unwrap_err();
+    let without_hash = &ETCD_SNAPSHOT[..ETCD_SNAPSHOT.len() - 32];
+    let error = restore_file(&cloud, without_hash, Choices::default()).unwrap_err();
     assert!(error.to_string().contains("--skip-hash-check"), "{error}");
     let unchecked = Choices { skip_hash_check: true, ..Choices::default() };
-    assert_eq!(restored(&cloud, bare, unchecked).unwrap().1, 35);
-    // One with a hash, right or wrong, is taken as well.
-    assert_eq!(restored(&cloud, &[bare, &[7; 32]].concat(), unchecked).unwrap().1, 35);
+    assert_eq!(restore_file(&cloud, without_hash, unchecked).unwrap().1, 35);
+    // A file with a hash is also accepted, even if the hash is wrong.
+    assert_eq!(restore_file(&cloud, &[without_hash, &[7; 32]].concat(), unchecked).unwrap().1, 35);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_of_the_old_cluster_never_take_new_revisions_for_those_that_they_know() {
+async fn restored_cluster_never_reuses_old_revisions() {
     let cloud = Cloud::new();
-    let (config, revision) = restored(&cloud, ETCDS, Choices::default()).unwrap();
-    assert_eq!(revision, 35, "scripts find what was saved");
-    let since_1970 = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
+    let (config, revision) = restore_file(&cloud, ETCD_SNAPSHOT, Choices::default()).unwrap();
+    assert_eq!(revision, 35, "the revision is unchanged until the first write");
+    let unix_time_s = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs()).unwrap();
     let node = cloud.start(config).await.unwrap();
     node.ready().await;
-    let known = RangeRequest { key: "k/1".into(), revision: 36, ..RangeRequest::default() };
-    let compacted = node.kv().range(known.clone()).await.unwrap_err();
+    let rolled_back_read = RangeRequest { key: "k/1".into(), revision: 36, ..RangeRequest::default() };
+    let compacted = node.kv().range(rolled_back_read.clone()).await.unwrap_err();
     assert!(compacted.message().contains("compacted"), "{compacted}");
-    // Also not for those of a cluster that was made of the same file before, which has made fewer than 100 each second.
-    assert!(node.put("k/1", "anew").await.unwrap() >= 100 * since_1970);
-    assert_eq!(node.kv().range(known).await.unwrap_err().message(), compacted.message());
+    // Also skips the revisions of an earlier restore of this file, if it wrote fewer than 100 per second.
+    assert!(node.put("k/1", "anew").await.unwrap() >= 100 * unix_time_s);
+    assert_eq!(node.kv().range(rolled_back_read).await.unwrap_err().message(), compacted.message());
     node.stop().await;
     let as_etcdutl = Choices { bump_revision: Some(1_000), mark_compacted: true, ..Choices::default() };
-    assert_eq!(restored(&cloud, ETCDS, as_etcdutl).unwrap().1, 1_035);
+    assert_eq!(restore_file(&cloud, ETCD_SNAPSHOT, as_etcdutl).unwrap().1, 1_035);
 }
 
-/// What a watch of a key is told after its creation.
-async fn told(node: &Running, start_revision: i64) -> WatchResponse {
-    let mut answers = closed(node, WatchCreateRequest { start_revision, ..create("k/1") }).await;
-    assert!(next(&mut answers).await.unwrap().created);
-    next(&mut answers).await.unwrap()
+/// Creates a watch and returns its first response after `created`.
+async fn first_watch_response(node: &Running, start_revision: i64) -> WatchResponse {
+    let mut responses = half_closed_watch(node, WatchCreateRequest { start_revision, ..create("k/1") }).await;
+    assert!(next(&mut responses).await.unwrap().created);
+    next(&mut responses).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watch_that_knows_what_a_backup_has_undone_is_cancelled_and_the_others_go_on() {
+async fn only_watches_from_rolled_back_revisions_are_cancelled() {
     let cloud = Cloud::new();
-    let (config, revision) = restored(&cloud, ETCDS, Choices::default()).unwrap();
+    let (config, revision) = restore_file(&cloud, ETCD_SNAPSHOT, Choices::default()).unwrap();
     let node = cloud.start(config).await.unwrap();
     node.ready().await;
-    let before = told(&node, revision + 2).await;
-    let anew = node.put("k/1", "anew").await.unwrap();
-    let behind = told(&node, revision + 2).await;
-    for cancelled in [before, behind] {
+    let before_write = first_watch_response(&node, revision + 2).await;
+    let new_revision = node.put("k/1", "anew").await.unwrap();
+    let after_write = first_watch_response(&node, revision + 2).await;
+    for cancelled in [before_write, after_write] {
         assert!(cancelled.canceled && cancelled.events.is_empty(), "{cancelled:?}");
-        assert!((revision + 2..=anew).contains(&cancelled.compact_revision), "{cancelled:?}");
+        assert!((revision + 2..=new_revision).contains(&cancelled.compact_revision), "{cancelled:?}");
     }
-    for start_revision in [revision + 1, anew] {
-        assert_eq!(told(&node, start_revision).await.events.len(), 1);
+    for start_revision in [revision + 1, new_revision] {
+        assert_eq!(first_watch_response(&node, start_revision).await.events.len(), 1);
     }
     node.stop().await;
 }
 
 #[test]
-fn file_that_is_cut_short_or_damaged_makes_no_node() {
+fn corrupt_snapshot_creates_no_data_dir() {
     let cloud = Cloud::new();
     let address = free_address();
     let config = cloud.config(1, address, &[address]);
-    let mut changed = ETCDS.to_vec();
-    changed[9_000] ^= 1;
-    for damaged in [&ETCDS[..ETCDS.len() - 4_096], &ETCDS[..20], &changed, b""] {
+    let mut modified = ETCD_SNAPSHOT.to_vec();
+    modified[9_000] ^= 1;
+    for damaged in [&ETCD_SNAPSHOT[..ETCD_SNAPSHOT.len() - 4_096], &ETCD_SNAPSHOT[..20], &modified, b""] {
         fs::write(cloud.path("damaged.db"), damaged).unwrap();
         let error = restore(&args(cloud.path("damaged.db"), &config)).unwrap_err();
         assert!(error.to_string().contains("cut short or damaged"), "{error}");
@@ -238,12 +242,12 @@ fn file_that_is_cut_short_or_damaged_makes_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_does_not_start_on_what_was_restored_by_half() {
+async fn node_does_not_start_after_partial_restore() {
     let cloud = Cloud::new();
     let address = free_address();
     let config = cloud.config(1, address, &[address]);
-    // The last key's row says that it is behind its page, and the hash is right.
-    let (database, _hash) = ETCDS.split_at(ETCDS.len() - 32);
+    // Point the last key's row outside its page, but keep the hash valid.
+    let (database, _hash) = ETCD_SNAPSHOT.split_at(ETCD_SNAPSHOT.len() - 32);
     let mut damaged = database.to_vec();
     damaged[4 * 4_096 + 16 + 33 * 16 + 4..][..4].fill(0xff);
     let hash = Sha256::digest(&damaged);

@@ -1,8 +1,8 @@
-//! Forgets history by itself, as much as `storage.auto_compaction_retention` allows.
+//! Automatic compaction, as configured by `storage.auto_compaction_retention`.
 //!
-//! How old a revision is, no log says. So each node notes now and then which revision is the newest one, and the node that
-//! leads goes by its own notes: a revision that a follower noted was there at that time at the latest. The notes are in a file
-//! of the data folder, so a cluster whose nodes are started anew every day forgets what is a day old all the same.
+//! The log has no timestamps, so each node periodically samples its current revision, and the leader uses its
+//! own samples. Samples taken as a follower are safe: the revision is at least that old. They are saved in
+//! the data directory, so compaction works even if nodes restart more often than the retention period.
 
 mod timeline;
 
@@ -19,50 +19,51 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 use self::timeline::Timeline;
 use crate::{api::Api, config::Retention};
 
-/// Where the notes are, in the data folder.
+/// The sample file in the data directory.
 const FILE: &str = "revisions.txt";
-/// Notes for each retained hour, or for all that is retained if that is less.
-const NOTES: u32 = 10;
+/// Number of samples per hour, or per retention period if that is shorter.
+const SAMPLES_PER_PERIOD: u32 = 10;
 const HOUR: Duration = Duration::from_secs(3_600);
-/// How often it is looked whether there are too many revisions.
-const COUNT_EVERY: Duration = Duration::from_secs(5);
+/// Interval between checks in revision mode.
+const REVISION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Compacts history, whenever this node leads, for as long as it is polled.
+/// Runs automatic compaction. Only the leader proposes compactions.
 pub(super) async fn compact(api: &Api, retention: Retention) {
     match retention {
         Retention::All => std::future::pending().await,
-        Retention::Time(time) => by_time(api, time).await,
-        Retention::Revisions(kept) => by_number(api, kept).await,
+        Retention::Time(time) => compact_by_age(api, time).await,
+        Retention::Revisions(retained) => compact_by_count(api, retained).await,
     }
 }
 
-fn every(period: Duration) -> Interval {
+fn ticker(period: Duration) -> Interval {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
-async fn by_number(api: &Api, kept: u64) {
-    let kept = i64::try_from(kept).unwrap_or(i64::MAX);
-    let mut ticks = every(COUNT_EVERY);
+async fn compact_by_count(api: &Api, retained: u64) {
+    let retained = i64::try_from(retained).unwrap_or(i64::MAX);
+    let mut ticks = ticker(REVISION_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
-        compact_up_to(api, api.store.revision() - kept).await;
+        compact_up_to(api, api.store.revision() - retained).await;
     }
 }
 
-async fn by_time(api: &Api, time: Duration) {
-    let (file, began) = (api.disk.folder().join(FILE), Instant::now());
-    let mut notes = fs::read_to_string(&file)
-        .map_or_else(|_none| Timeline::default(), |text| Timeline::read(&text, since_1970()));
-    let mut ticks = every(time.min(HOUR) / NOTES);
+async fn compact_by_age(api: &Api, retention: Duration) {
+    let file = api.disk.folder().join(FILE);
+    let started_at = Instant::now();
+    let mut timeline = fs::read_to_string(&file)
+        .map_or_else(|_none| Timeline::default(), |text| Timeline::parse(&text, unix_time_ms()));
+    let mut ticks = ticker(retention.min(HOUR) / SAMPLES_PER_PERIOD);
     loop {
         ticks.tick().await;
-        let now = milliseconds(began.elapsed());
-        if notes.note(now, api.store.revision()) {
-            keep(&file, notes.write(now, since_1970())).await;
+        let now = milliseconds(started_at.elapsed());
+        if timeline.record(now, api.store.revision()) {
+            save_timeline(&file, timeline.serialize(now, unix_time_ms())).await;
         }
-        if let Some(revision) = notes.newest_at(now.saturating_sub(milliseconds(time))) {
+        if let Some(revision) = timeline.newest_at(now.saturating_sub(milliseconds(retention))) {
             compact_up_to(api, revision).await;
         }
     }
@@ -72,15 +73,15 @@ fn milliseconds(time: Duration) -> i64 {
     i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
-fn since_1970() -> i64 {
+fn unix_time_ms() -> i64 {
     milliseconds(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
-/// Without the file, history stays longer after the next start.
-async fn keep(file: &Path, text: String) {
+/// Saves the samples. A failure only means that history is retained longer after a restart.
+async fn save_timeline(file: &Path, text: String) {
     let file = file.to_owned();
-    let kept = tokio::task::spawn_blocking(move || replace(&file, &text)).await;
-    if let Err(error) = kept.map_err(io::Error::other).flatten() {
+    let result = tokio::task::spawn_blocking(move || replace(&file, &text)).await;
+    if let Err(error) = result.map_err(io::Error::other).flatten() {
         tracing::debug!(%error, "it was not noted how old revisions are");
     }
 }
@@ -93,7 +94,7 @@ fn replace(file: &Path, text: &str) -> io::Result<()> {
 
 async fn compact_up_to(api: &Api, revision: i64) {
     let is_new = api.store.compacted().is_ok_and(|compacted| revision > compacted);
-    if !is_new || !api.leads() || revision > api.store.revision() {
+    if !is_new || !api.is_leader() || revision > api.store.revision() {
         return;
     }
     let compaction = Proposal::Compaction(CompactionRequest { revision, physical: false });

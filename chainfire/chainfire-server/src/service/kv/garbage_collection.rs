@@ -1,7 +1,5 @@
-//! Garbage collection.
-//!
-//! What the leader does about the store by itself, bit by bit: it frees what is compacted, and deletes what leases of very many
-//! keys have left over.
+//! Incremental garbage collection on the leader. It reclaims compacted history and deletes the remaining keys
+//! of revoked leases that had too many for one command.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,23 +9,22 @@ use tonic::Status;
 
 use super::compactor;
 use crate::{
-    api::{Api, From},
+    api::{Api, Origin},
     config::Retention,
     node::Node,
     status,
 };
 
-/// How often the leader looks whether there is something to do.
-const EVERY: Duration = Duration::from_secs(1);
+const GC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Does what there is to do, whenever this node leads, for as long as it is polled.
-pub(crate) async fn keep(node: Arc<Node>, retention: Retention) {
-    let api = Api { node, from: From::Peers };
-    tokio::join!(look_after(&api), compactor::compact(&api, retention));
+/// Runs garbage collection and automatic compaction whenever this node is the leader.
+pub(crate) async fn run_maintenance(node: Arc<Node>, retention: Retention) {
+    let api = Api { node, origin: Origin::Peers };
+    tokio::join!(collect_garbage(&api), compactor::compact(&api, retention));
 }
 
-async fn look_after(api: &Api) {
-    let mut tick = interval(EVERY);
+async fn collect_garbage(api: &Api) {
+    let mut tick = interval(GC_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
@@ -38,7 +35,7 @@ async fn look_after(api: &Api) {
 }
 
 async fn free_all(api: &Api) -> Result<(), Status> {
-    while api.leads() && api.store.has_to_free().map_err(status::unreadable)? {
+    while api.is_leader() && api.store.has_to_free().map_err(status::unreadable)? {
         api.propose(Caller::default(), Proposal::Free(Free {})).await?;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Deletions of any size. What one command deletes is bounded, so that it holds up others for a moment only; a larger range is
-//! deleted part by part, each at a revision of its own.
+//! Range deletes of any size. One command deletes a bounded number of keys, so that it does not block other
+//! writes for long. A larger range is deleted in chunks, each at its own revision.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -23,16 +23,16 @@ impl Api {
         caller: Caller,
         request: DeleteRangeRequest,
     ) -> Result<DeleteRangeResponse, Status> {
-        let may_be_parted = !request.range_end.is_empty() && !request.prev_kv;
-        match self.delete_at_once(caller.clone(), request.clone()).await {
-            Err(status) if may_be_parted && status.message() == refusal::REQUEST_TOO_LARGE.message => {
+        let can_split = !request.range_end.is_empty() && !request.prev_kv;
+        match self.delete_atomically(caller.clone(), request.clone()).await {
+            Err(status) if can_split && status.message() == refusal::REQUEST_TOO_LARGE.message => {
                 self.delete_in_parts(caller, request.key, request.range_end).await
             }
-            done => done,
+            result => result,
         }
     }
 
-    async fn delete_at_once(
+    async fn delete_atomically(
         &self,
         caller: Caller,
         request: DeleteRangeRequest,
@@ -53,16 +53,16 @@ impl Api {
         let mut deleted = 0;
         loop {
             let rest = KeyRange::new(key.clone(), range_end.clone());
-            let cut = self.read(move |store| store.cut(&rest)).await?;
-            let end = cut.clone().unwrap_or_else(|| range_end.clone());
+            let split_key = self.read(move |store| store.first_chunk_end(&rest)).await?;
+            let end = split_key.clone().unwrap_or_else(|| range_end.clone());
             let part = DeleteRangeRequest { key, range_end: end, prev_kv: false };
-            let response = match self.delete_at_once(caller.clone(), part).await {
-                // Some of it has happened.
+            let response = match self.delete_atomically(caller.clone(), part).await {
+                // Some keys are already deleted, so the error must not claim that nothing happened.
                 Err(_) if deleted > 0 => return Err(status::refused(refusal::TIMEOUT)),
-                done => done?,
+                result => result?,
             };
             deleted += response.deleted;
-            match cut {
+            match split_key {
                 Some(next) => key = next,
                 None => return Ok(DeleteRangeResponse { deleted, ..response }),
             }

@@ -1,4 +1,5 @@
-//! Alarms: those that somebody has raised, and a want of space, which ends by itself and is in no log.
+//! Combines explicitly raised alarms with low-disk alarms, which are not stored in the log and clear
+//! automatically.
 
 use std::time::Duration;
 
@@ -10,24 +11,24 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use crate::{
-    api::{Api, From},
+    api::{Api, Origin},
     status,
 };
 
-/// How long the leader may take to say whom it knows to be short of space.
+/// Timeout for fetching the leader's alarms.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Api {
     /// The alarms that this node knows of.
-    pub(crate) fn known_alarms(&self, known: &GroupStatus) -> Result<Vec<AlarmMember>, Status> {
+    pub(crate) fn known_alarms(&self, raft_status: &GroupStatus) -> Result<Vec<AlarmMember>, Status> {
         let mut alarms = self.store.alarms().map_err(status::unreadable)?;
-        for member_id in short_of_space(known) {
+        for member_id in short_of_space(raft_status) {
             add(&mut alarms, AlarmMember { member_id, alarm: AlarmType::Nospace.into() });
         }
         Ok(alarms)
     }
 
-    /// The alarms that this node knows of, and the leader.
+    /// The alarms known to this node or to the leader.
     pub(super) async fn all_alarms(&self) -> Result<Vec<AlarmMember>, Status> {
         let mut alarms = self.known_alarms(&self.hosted.group.status())?;
         for alarm in self.leaders_alarms().await {
@@ -36,14 +37,15 @@ impl Api {
         Ok(alarms)
     }
 
-    /// Nothing where this node leads, where nobody does, and where the leader is of a version that does not tell.
+    /// Fetches the leader's alarms. Empty if this node is the leader, there is no leader, or the leader's
+    /// version lacks support.
     async fn leaders_alarms(&self) -> Vec<AlarmMember> {
-        let leader = if self.from == From::Clients { self.leader() } else { Ok(None) };
+        let leader = if self.origin == Origin::Clients { self.leader() } else { Ok(None) };
         let Ok(Some(leader)) = leader else { return Vec::new() };
-        let all = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
-        let asked = timeout(TIMEOUT, async { MaintenanceClient::new(leader).alarm(all).await }).await;
-        match asked {
-            Ok(Ok(answer)) => answer.into_inner().alarms,
+        let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
+        let result = timeout(TIMEOUT, async { MaintenanceClient::new(leader).alarm(request).await }).await;
+        match result {
+            Ok(Ok(response)) => response.into_inner().alarms,
             _ => Vec::new(),
         }
     }
@@ -55,10 +57,10 @@ fn add(alarms: &mut Vec<AlarmMember>, alarm: AlarmMember) {
     }
 }
 
-/// The members whose disks are full or about to be. A node knows that of itself, and of the others while it leads.
-fn short_of_space(known: &GroupStatus) -> impl Iterator<Item = u64> {
-    let is_known = |id| id == known.node_id || known.role == Role::Leader;
-    known
+/// The members that are low on disk space. A follower knows only its own state; the leader knows all.
+fn short_of_space(raft_status: &GroupStatus) -> impl Iterator<Item = u64> {
+    let is_known = |id| id == raft_status.node_id || raft_status.role == Role::Leader;
+    raft_status
         .members
         .iter()
         .filter(move |member| member.short_of_space && is_known(member.id))
