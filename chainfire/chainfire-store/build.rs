@@ -1,4 +1,4 @@
-//! Compiles the messages of the log and of the state in pure Rust (no `protoc`); etcd's own are those of
+//! Compiles the log and state messages in pure Rust (no `protoc`). etcd's messages come from
 //! `chainfire-proto`.
 
 use std::error::Error;

@@ -1,7 +1,6 @@
 //! Applies commands to the state machine.
 //!
-//! Whether a command is refused is found out before it writes anything; what then comes of it cannot fail but for a
-//! broken disk.
+//! A command is fully validated before it writes anything. After that, only a storage error can make it fail.
 
 mod admin;
 mod gates;
@@ -25,7 +24,7 @@ use crate::{
     refusal::CORRUPT,
     rows,
     store::{FIRST_REVISION, KEYS, is_corrupt},
-    view::Applying,
+    view::ApplyView,
 };
 
 pub(crate) use admin::MEMBERS_MAX;
@@ -34,23 +33,23 @@ pub(crate) use leases::{LEASES_MAX, TTL_MAX_S, TTL_MIN_S};
 pub(crate) use roles::ROLES_MAX;
 pub(crate) use users::USERS_MAX;
 
-/// What came of a command.
-type Effect = Result<outcome::Outcome, StoreError>;
+/// The result of applying a command.
+type ApplyResult = Result<outcome::Outcome, StoreError>;
 
-/// What a run of commands need not read again and again.
-pub(crate) struct Run {
+/// State cached across a batch of commands.
+pub(crate) struct ApplyBatch {
     /// `None` before the first command.
     settings: Option<(NamespaceId, Settings)>,
     auth: Arc<Auth>,
 }
 
-impl Run {
+impl ApplyBatch {
     pub(crate) fn new(auth: Arc<Auth>) -> Self {
         Self { settings: None, auth }
     }
 
-    /// Users and settings as the run has left them; no settings if there was no command.
-    pub(crate) fn end(self) -> (Arc<Auth>, Option<Settings>) {
+    /// Returns the final auth state and settings. The settings are `None` if no command was applied.
+    pub(crate) fn finish(self) -> (Arc<Auth>, Option<Settings>) {
         (self.auth, self.settings.map(|(_, settings)| settings))
     }
 
@@ -62,21 +61,21 @@ impl Run {
     ) -> Result<Outcome, EngineError> {
         let (keys, settings) = match &mut self.settings {
             Some((keys, settings)) => (*keys, settings),
-            none => {
-                let (keys, settings) = none.insert(begin(transaction, &mut self.auth)?);
+            unloaded => {
+                let (keys, settings) = unloaded.insert(load_state(transaction, &mut self.auth)?);
                 (*keys, settings)
             }
         };
-        let mut work = Work { transaction, keys, index, settings, auth: &mut self.auth };
+        let mut context = ApplyContext { transaction, keys, index, settings, auth: &mut self.auth };
         if let Some(gap) = revision_skip::gap(command) {
-            work.settings.skip(signed(work.revision()), signed(gap));
-            work.save_settings();
-            return Ok(Outcome { outcome: Some(work.done()) });
+            context.settings.skip(signed(context.revision()), signed(gap));
+            context.save_settings();
+            return Ok(Outcome { outcome: Some(context.done()) });
         }
         let command = Command::decode(command.clone());
         let command = command.map_err(|source| EngineError::Command { index, source })?;
         let request = command.request.ok_or(EngineError::UnknownCommand { index })?;
-        let outcome = match work.dispatch(&command.caller.unwrap_or_default(), request) {
+        let outcome = match context.dispatch(&command.caller.unwrap_or_default(), request) {
             Ok(outcome) => outcome,
             Err(StoreError::Refused(refusal)) => outcome::Outcome::Refused(refusal.into()),
             Err(StoreError::Engine(error)) => return Err(error),
@@ -86,33 +85,34 @@ impl Run {
     }
 }
 
-/// Reads what the first command of a run needs.
-fn begin(
+/// Loads the settings and auth state for the first command of a batch.
+fn load_state(
     transaction: &mut Transaction<'_>,
     auth: &mut Arc<Auth>,
 ) -> Result<(NamespaceId, Settings), EngineError> {
     let keys = transaction.ensure_namespace(KEYS, FIRST_REVISION)?;
     let settings: Settings = rows::decode(transaction.aux(keys, rows::SETTINGS)?)?;
-    if !auth.is_of(&settings) {
-        let read = |(start, end): (Vec<u8>, Vec<u8>), most| transaction.aux_rows(keys, &start, &end, most);
-        let (users, roles) = (read(rows::users(), USERS_MAX)?, read(rows::roles(), ROLES_MAX)?);
-        *auth = Arc::new(Auth::of_rows(&settings, users, roles)?);
+    if !auth.is_current(&settings) {
+        let read = |(start, end): (Vec<u8>, Vec<u8>), limit| transaction.aux_rows(keys, &start, &end, limit);
+        let users = read(rows::users(), USERS_MAX)?;
+        let roles = read(rows::roles(), ROLES_MAX)?;
+        *auth = Arc::new(Auth::from_rows(&settings, users, roles)?);
     }
     Ok((keys, settings))
 }
 
-/// One command at work.
-pub(crate) struct Work<'a, 'b> {
+/// The context in which one command is applied.
+pub(crate) struct ApplyContext<'a, 'b> {
     pub(crate) transaction: &'a mut Transaction<'b>,
     pub(crate) keys: NamespaceId,
-    /// Position of the command's entry.
+    /// The command's log index.
     pub(crate) index: u64,
     pub(crate) settings: &'a mut Settings,
     pub(crate) auth: &'a mut Arc<Auth>,
 }
 
-impl<'b> Work<'_, 'b> {
-    fn dispatch(&mut self, caller: &Caller, request: Request) -> Effect {
+impl<'b> ApplyContext<'_, 'b> {
+    fn dispatch(&mut self, caller: &Caller, request: Request) -> ApplyResult {
         match request {
             Request::Put(_)
             | Request::DeleteRange(_)
@@ -129,7 +129,7 @@ impl<'b> Work<'_, 'b> {
             Request::Txn(txn) => self.txn(caller, &txn),
             Request::Compaction(compaction) => self.compact(compaction.revision),
             Request::Free(_) => self.free(),
-            Request::Leap(leap) => self.leap(leap.goes_on_at),
+            Request::Leap(leap) => self.bump_revision(leap.goes_on_at),
             Request::LeaseGrant(grant) => self.grant(&grant),
             Request::LeaseRevoke(revoke) => self.revoke(caller, revoke.id),
             Request::LeaseExpire(expire) => self.expire(&expire),
@@ -142,7 +142,7 @@ impl<'b> Work<'_, 'b> {
         }
     }
 
-    /// The store's revision as the commands so far have left it.
+    /// The current revision, including earlier commands in the batch.
     fn revision(&self) -> u64 {
         self.transaction.namespace(self.keys).map_or(FIRST_REVISION, |info| info.revision)
     }
@@ -151,15 +151,15 @@ impl<'b> Work<'_, 'b> {
         outcome::Outcome::Done(signed(self.revision()))
     }
 
-    fn view<'s>(&'s mut self, unfinished: Option<u64>) -> Applying<'s, 'b> {
-        Applying { transaction: self.transaction, keys: self.keys, unfinished }
+    fn view<'s>(&'s mut self, unfinished: Option<u64>) -> ApplyView<'s, 'b> {
+        ApplyView { transaction: self.transaction, keys: self.keys, unfinished }
     }
 
-    /// Begins a revision: the next one, or where the gap behind a backup ends.
-    fn begin(&mut self) -> Result<flaredb_engine::Revision, EngineError> {
-        let passed = unsigned(self.settings.goes_on_at.saturating_sub(1).max(0));
-        if self.revision() < passed {
-            self.transaction.skip_to(self.keys, passed);
+    /// Starts the next revision, skipping the revision gap after a restore.
+    fn begin_revision(&mut self) -> Result<flaredb_engine::Revision, EngineError> {
+        let last_skipped = unsigned(self.settings.goes_on_at.saturating_sub(1).max(0));
+        if self.revision() < last_skipped {
+            self.transaction.skip_to(self.keys, last_skipped);
         }
         let info = self.transaction.namespace(self.keys);
         Ok(self.transaction.begin(info.ok_or(EngineError::Corrupt { what: "namespace of keys" })?))

@@ -1,6 +1,6 @@
 //! Role-based access control: users, roles and permitted key ranges (etcd's auth design).
 //!
-//! While auth is not enabled, everybody may do everything.
+//! While authentication is disabled, every request is allowed.
 
 mod ranges;
 
@@ -21,7 +21,7 @@ use crate::{
     rows,
 };
 
-/// The user without whom auth cannot be enabled, and the role that may do everything.
+/// The name of the user required to enable authentication, and of the role with full access.
 pub const ROOT: &str = "root";
 
 /// Users, roles and permissions at one auth revision.
@@ -35,8 +35,8 @@ pub struct Auth {
 }
 
 impl Auth {
-    /// What the rows of users and roles say.
-    pub(crate) fn of_rows(
+    /// Decodes the stored user and role rows.
+    pub(crate) fn from_rows(
         settings: &Settings,
         users: Vec<(Bytes, Bytes)>,
         roles: Vec<(Bytes, Bytes)>,
@@ -50,23 +50,23 @@ impl Auth {
         })
     }
 
-    /// Whether this is what the settings speak of, so that nothing has changed since it was read.
-    pub(crate) fn is_of(&self, settings: &Settings) -> bool {
+    /// Whether this cached state is still current according to `settings`.
+    pub(crate) fn is_current(&self, settings: &Settings) -> bool {
         (self.enabled, self.revision, &self.token_keys)
             == (settings.auth_enabled, settings.auth_revision, &settings.token_keys)
     }
 
-    /// Whether requests are checked.
+    /// Whether authentication is enabled.
     pub fn enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Rises with every change.
+    /// The auth revision, which increases with every change to users or roles.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Keys under which tokens are good, the newest first, which is the one for new ones; at most two.
+    /// The valid token signing keys, at most two. The first is the newest and signs new tokens.
     pub fn token_keys(&self) -> &[Bytes] {
         &self.token_keys
     }
@@ -81,31 +81,31 @@ impl Auth {
         self.roles.keys().map(String::as_str)
     }
 
-    /// The roles of a user, in order.
+    /// A user's roles, sorted by name.
     ///
     /// # Errors
-    /// When there is no such user.
+    /// If the user does not exist.
     pub fn roles_of(&self, user: &str) -> Result<&[String], Refusal> {
         self.users.get(user).map(|user| &user.roles[..]).ok_or(USER_NOT_FOUND)
     }
 
-    /// The hash of a user's password, which another password does not have; `None`: there is no such user.
+    /// A user's password hash, or `None` if the user does not exist.
     pub fn password_hash(&self, user: &str) -> Option<&str> {
         self.users.get(user).map(|user| &user.password_hash[..])
     }
 
-    /// What a role may do, in the order of keys.
+    /// A role's permissions, sorted by key.
     ///
     /// # Errors
-    /// When there is no such role.
+    /// If the role does not exist.
     pub fn permissions_of(&self, role: &str) -> Result<&[Permission], Refusal> {
         self.roles.get(role).map(|role| &role.permissions[..]).ok_or(ROLE_NOT_FOUND)
     }
 
-    /// Whether this is the user's password. Takes a good part of a second of CPU time.
+    /// Verifies a user's password. Takes a large fraction of a second of CPU time.
     ///
     /// # Errors
-    /// When it is not, or nobody has to say who they are.
+    /// If the user or password is wrong, or authentication is disabled.
     pub fn authenticate(&self, user: &str, password: &str) -> Result<(), Refusal> {
         if !self.enabled {
             return Err(AUTH_NOT_ENABLED);
@@ -117,61 +117,52 @@ impl Auth {
         }
     }
 
-    /// Whether the caller may change users, roles and the cluster.
-    ///
-    /// # Errors
-    /// When not.
+    /// Checks that the caller may change users, roles and cluster membership.
     pub fn may_administer(&self, caller: &Caller) -> Result<(), Refusal> {
         if !self.enabled {
             return Ok(());
         }
-        let user = self.known(caller)?.ok_or(USER_NOT_FOUND)?;
+        let user = self.lookup_caller(caller)?.ok_or(USER_NOT_FOUND)?;
         if self.is_root(user) { Ok(()) } else { Err(PERMISSION_DENIED) }
     }
 
-    /// Whether the caller may do everything: nothing needs to be looked at.
-    pub(crate) fn may_everything(&self, caller: &Caller) -> Result<bool, Refusal> {
+    /// Whether the caller has full access, so that per-key checks can be skipped.
+    pub(crate) fn has_full_access(&self, caller: &Caller) -> Result<bool, Refusal> {
         if !self.enabled {
             return Ok(true);
         }
-        Ok(self.is_root(self.known(caller)?.ok_or(PERMISSION_DENIED)?))
+        Ok(self.is_root(self.lookup_caller(caller)?.ok_or(PERMISSION_DENIED)?))
     }
 
-    /// Whether the caller may read all of a range.
-    ///
-    /// # Errors
-    /// When not.
+    /// Checks that the caller may read every key in `range`.
     pub fn may_read(&self, caller: &Caller, range: &KeyRange) -> Result<(), Refusal> {
-        self.may(caller, range, Type::Read)
+        self.check_access(caller, range, Type::Read)
     }
 
-    /// Whether the caller may write all of a range.
-    ///
-    /// # Errors
-    /// When not.
+    /// Checks that the caller may write every key in `range`.
     pub fn may_write(&self, caller: &Caller, range: &KeyRange) -> Result<(), Refusal> {
-        self.may(caller, range, Type::Write)
+        self.check_access(caller, range, Type::Write)
     }
 
-    fn may(&self, caller: &Caller, range: &KeyRange, wanted: Type) -> Result<(), Refusal> {
+    fn check_access(&self, caller: &Caller, range: &KeyRange, access: Type) -> Result<(), Refusal> {
         if !self.enabled {
             return Ok(());
         }
-        let user = self.known(caller)?.ok_or(PERMISSION_DENIED)?;
+        let user = self.lookup_caller(caller)?.ok_or(PERMISSION_DENIED)?;
         if self.is_root(user) {
             return Ok(());
         }
-        let granted = user.roles.iter().filter_map(|role| self.roles.get(role));
+        let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+        let permissions =
+            roles.flat_map(|role| &role.permissions).filter(|permission| allows(permission, access));
         let granted =
-            granted.flat_map(|role| &role.permissions).filter(|permission| allows(permission, wanted));
-        let granted =
-            granted.map(|permission| KeyRange::new(permission.key.clone(), permission.range_end.clone()));
+            permissions.map(|permission| KeyRange::new(permission.key.clone(), permission.range_end.clone()));
         if ranges::cover(granted.collect(), range) { Ok(()) } else { Err(PERMISSION_DENIED) }
     }
 
-    /// The user on whose behalf something is done, if nothing has changed since it was found out who that is; `None`: a
-    /// certificate has a name that is no user's.
-    fn known(&self, caller: &Caller) -> Result<Option<&UserRow>, Refusal> {
+    /// Looks up the caller's user. Fails if the caller is anonymous or its auth revision is stale. Returns
+    /// `None` if a certificate names an unknown user.
+    fn lookup_caller(&self, caller: &Caller) -> Result<Option<&UserRow>, Refusal> {
         if caller.user.is_empty() {
             return Err(USER_EMPTY);
         }
@@ -187,7 +178,7 @@ impl Auth {
 
     /// The users that have a role.
     pub(crate) fn users_with(&self, role: &str) -> BTreeSet<String> {
-        let users = self.users.iter().filter(|(_, user)| user.roles.iter().any(|own| own == role));
+        let users = self.users.iter().filter(|(_, user)| user.roles.iter().any(|granted| granted == role));
         users.map(|(name, _)| name.clone()).collect()
     }
 }
@@ -196,6 +187,6 @@ fn by_name<T: Message + Default>(rows: Vec<(Bytes, Bytes)>) -> Result<BTreeMap<S
     rows.into_iter().map(|(key, row)| Ok((rows::name(&key)?, rows::decode(Some(row))?))).collect()
 }
 
-fn allows(permission: &Permission, wanted: Type) -> bool {
-    permission.perm_type() == Type::Readwrite || permission.perm_type() == wanted
+fn allows(permission: &Permission, access: Type) -> bool {
+    permission.perm_type() == Type::Readwrite || permission.perm_type() == access
 }

@@ -1,7 +1,7 @@
-//! The state as etcd keeps it: the buckets of its database and how their rows are made, for copies that go out
-//! ([`Export`]) and come in ([`Import`]).
+//! etcd's on-disk schema (buckets and row encodings), used to save ([`Export`]) and restore ([`Import`])
+//! snapshots.
 //!
-//! Both ways, what goes with a cluster's nodes stays behind: members, alarms, the key of tokens.
+//! Cluster-specific state is omitted in both directions: members, alarms and token signing keys.
 
 mod export;
 mod import;
@@ -10,7 +10,7 @@ mod sorted;
 use bytes::Bytes;
 
 pub use export::{Export, ExportError};
-pub use import::{GoOn, Import, ImportError};
+pub use import::{Import, ImportError, RevisionBump};
 pub use sorted::Scratch;
 
 use crate::number::{signed, unsigned};
@@ -18,17 +18,17 @@ use crate::number::{signed, unsigned};
 /// A bucket of etcd's database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bucket {
-    /// Alarms that are raised.
+    /// Active alarms.
     Alarm,
-    /// Whether users are checked, and how often they were changed.
+    /// The auth-enabled flag and the auth revision.
     Auth,
     /// Roles.
     AuthRoles,
     /// Users.
     AuthUsers,
-    /// The version that all nodes have.
+    /// The cluster version.
     Cluster,
-    /// What each revision did to each key.
+    /// The key history, ordered by revision.
     Key,
     /// Leases.
     Lease,
@@ -36,12 +36,12 @@ pub enum Bucket {
     Members,
     /// Members that were removed.
     MembersRemoved,
-    /// How far the database is, and what is compacted.
+    /// The applied index, term and compaction revision.
     Meta,
 }
 
 impl Bucket {
-    /// All of them, in the order of their names.
+    /// All buckets, sorted by name.
     pub const ALL: [Self; 10] = [
         Self::Alarm,
         Self::Auth,
@@ -55,7 +55,7 @@ impl Bucket {
         Self::Meta,
     ];
 
-    /// Its name in the database.
+    /// The bucket's name in the database.
     pub fn name(self) -> &'static str {
         match self {
             Self::Alarm => "alarm",
@@ -71,14 +71,14 @@ impl Bucket {
         }
     }
 
-    /// The revision up to which a row shows that the store was; 0: it shows none.
+    /// The store revision that a row of this bucket records, or 0 if it records none.
     pub fn revision(self, key: &[u8], value: &[u8]) -> u64 {
-        let change = match self {
-            Self::Key => Change::decode(key),
-            Self::Meta if [FINISHED, SCHEDULED].contains(&key) => Change::decode(value),
+        let revision_key = match self {
+            Self::Key => RevisionKey::decode(key),
+            Self::Meta if [FINISHED, SCHEDULED].contains(&key) => RevisionKey::decode(value),
             _ => None,
         };
-        change.map_or(0, |change| change.revision)
+        revision_key.map_or(0, |revision_key| revision_key.revision)
     }
 }
 
@@ -86,59 +86,58 @@ const ENABLED: &[u8] = b"authEnabled";
 const AUTH_REVISION: &[u8] = b"authRevision";
 const APPLIED: &[u8] = b"consistent_index";
 const TERM: &[u8] = b"term";
-/// Up to which revision history is to be forgotten.
+/// Key of the revision of the last requested compaction.
 const SCHEDULED: &[u8] = b"scheduledCompactRev";
-/// And up to which it is.
+/// Key of the revision of the last completed compaction.
 const FINISHED: &[u8] = b"finishedCompactRev";
 
-/// The key of a row of [`Bucket::Key`]: `revision u64 | '_' | position in it u64`, and `'t'` if the revision deleted the
-/// key.
+/// The key of a row in [`Bucket::Key`]: `revision u64 | '_' | position u64`, followed by `'t'` for a
+/// tombstone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Change {
+struct RevisionKey {
     revision: u64,
     position: u64,
-    deletes: bool,
+    is_tombstone: bool,
 }
 
-impl Change {
+impl RevisionKey {
     fn encode(self) -> Vec<u8> {
         let mut key = [&self.revision.to_be_bytes()[..], b"_", &self.position.to_be_bytes()].concat();
-        if self.deletes {
+        if self.is_tombstone {
             key.push(b't');
         }
         key
     }
 
-    /// `None`: it is no such key, or of a revision that no store can go on from.
+    /// Returns `None` if the key is malformed or its revision exceeds [`REVISION_MAX`].
     fn decode(key: &[u8]) -> Option<Self> {
         let (revision, rest) = key.split_first_chunk()?;
         let (position, end) = rest.strip_prefix(b"_")?.split_first_chunk()?;
-        let (revision, position) = (u64::from_be_bytes(*revision), u64::from_be_bytes(*position));
-        let deletes = end == b"t";
-        (revision <= REVISION_MAX && (deletes || end.is_empty())).then_some(Self {
+        let revision = u64::from_be_bytes(*revision);
+        let position = u64::from_be_bytes(*position);
+        let is_tombstone = end == b"t";
+        (revision <= REVISION_MAX && (is_tombstone || end.is_empty())).then_some(Self {
             revision,
             position,
-            deletes,
+            is_tombstone,
         })
     }
 }
 
-/// What is behind it would not last.
+/// The highest accepted revision. It leaves headroom before `i64` overflows.
 const REVISION_MAX: u64 = 1 << 62;
 
-/// A number as a row's value.
-fn number(value: &Bytes) -> Option<u64> {
+fn decode_u64(value: &Bytes) -> Option<u64> {
     value[..].try_into().ok().map(u64::from_be_bytes)
 }
 
-/// A lease's row is named by its number.
-fn lease_name(id: i64) -> [u8; 8] {
+/// A lease's row key is its big-endian ID.
+fn lease_row_key(id: i64) -> [u8; 8] {
     unsigned(id).to_be_bytes()
 }
 
-/// The number that a lease's row is named by.
-fn lease_of(name: &Bytes) -> Option<i64> {
-    number(name).map(signed)
+fn lease_id_from_key(name: &Bytes) -> Option<i64> {
+    decode_u64(name).map(signed)
 }
 
 #[cfg(test)]
@@ -148,20 +147,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_are_in_the_order_of_their_names() {
+    fn buckets_are_sorted_by_name() {
         assert!(Bucket::ALL.is_sorted_by_key(|bucket| bucket.name()));
         assert!(Bucket::ALL.is_sorted());
     }
 
     proptest! {
         #[test]
-        fn changes_read_back_in_their_order(revision in 0..=REVISION_MAX, position: u64, deletes: bool, junk: Vec<u8>) {
-            let change = Change { revision, position, deletes };
-            prop_assert_eq!(Change::decode(&change.encode()), Some(change));
-            let next = Change { position: position.saturating_add(1), ..change };
-            prop_assert!(position == u64::MAX || change.encode() < next.encode());
-            if let Some(read) = Change::decode(&junk) {
-                prop_assert_eq!(read.encode(), junk);
+        fn revision_keys_round_trip_and_sort(revision in 0..=REVISION_MAX, position: u64, is_tombstone: bool, junk: Vec<u8>) {
+            let revision_key = RevisionKey { revision, position, is_tombstone };
+            prop_assert_eq!(RevisionKey::decode(&revision_key.encode()), Some(revision_key));
+            let next = RevisionKey { position: position.saturating_add(1), ..revision_key };
+            prop_assert!(position == u64::MAX || revision_key.encode() < next.encode());
+            if let Some(decoded) = RevisionKey::decode(&junk) {
+                prop_assert_eq!(decoded.encode(), junk);
             }
         }
     }

@@ -20,17 +20,17 @@ use crate::{
     view::range_of,
 };
 
-/// Compares or operations of one list of a transaction; what is nested counts against those around it. The same at every
-/// node, whatever it lets in.
+/// Maximum number of compares or operations in each list of a transaction. Nested transactions get what their
+/// parents leave of it. This limit is the same on every node, regardless of configuration.
 pub const TXN_OPS_MAX: usize = 2_048;
-/// The same of what is nested, which bounds its depth as well.
+/// The limit for a nested transaction, which also bounds the nesting depth.
 const NESTED_OPS_MAX: usize = 127;
 
-/// Refuses a command that is not well-formed, so that it is not proposed in vain; it would be refused all the same. And
-/// one with more operations in a transaction than the node lets in, which is at most [`TXN_OPS_MAX`].
+/// Rejects a malformed command before it is proposed; applying it would reject it too. Also enforces the
+/// node's `txn_ops_max`, capped at [`TXN_OPS_MAX`].
 ///
 /// # Errors
-/// With etcd's refusal.
+/// The error that etcd returns for the same request.
 pub fn check(request: &Request, txn_ops_max: usize) -> Result<(), Refusal> {
     match request {
         Request::Put(put) => check_put(put),
@@ -40,7 +40,7 @@ pub fn check(request: &Request, txn_ops_max: usize) -> Result<(), Refusal> {
     }
 }
 
-/// Whether no branch of a transaction writes, so that it can be answered without being proposed.
+/// Whether no branch of a transaction writes, so that it can be served without a proposal.
 pub fn is_read_only(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| match &op.request {
         Some(Op::RequestPut(_) | Op::RequestDeleteRange(_)) => false,
@@ -55,9 +55,9 @@ fn has_key(key: &Bytes) -> Result<(), Refusal> {
 
 pub(crate) fn check_range(range: &RangeRequest) -> Result<(), Refusal> {
     has_key(&range.key)?;
-    let known =
+    let is_valid =
         SortOrder::try_from(range.sort_order).is_ok() && SortTarget::try_from(range.sort_target).is_ok();
-    if known { Ok(()) } else { Err(INVALID_SORT_OPTION) }
+    if is_valid { Ok(()) } else { Err(INVALID_SORT_OPTION) }
 }
 
 pub(crate) fn check_put(put: &PutRequest) -> Result<(), Refusal> {
@@ -81,18 +81,18 @@ pub(crate) fn check_txn(txn: &TxnRequest, ops_max: usize) -> Result<(), Refusal>
 
 fn check_ops(txn: &TxnRequest, ops_max: usize) -> Result<(), Refusal> {
     let ops = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
-    let rest = ops_max.checked_sub(ops).ok_or(TOO_MANY_OPS)?;
+    let remaining = ops_max.checked_sub(ops).ok_or(TOO_MANY_OPS)?;
     txn.compare.iter().try_for_each(|compare| has_key(&compare.key))?;
     txn.success.iter().chain(&txn.failure).try_for_each(|op| match &op.request {
         Some(Op::RequestRange(range)) => check_range(range),
         Some(Op::RequestPut(put)) => check_put(put),
         Some(Op::RequestDeleteRange(delete)) => check_delete(delete),
-        Some(Op::RequestTxn(txn)) => check_ops(txn, rest.min(NESTED_OPS_MAX)),
+        Some(Op::RequestTxn(txn)) => check_ops(txn, remaining.min(NESTED_OPS_MAX)),
         None => Err(KEY_NOT_FOUND),
     })
 }
 
-/// What a list of operations may write.
+/// The keys and ranges that a list of operations may write.
 #[derive(Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
@@ -109,7 +109,7 @@ impl Writes {
         if self.deletes.iter().any(|range| range.contains(key)) { Err(DUPLICATE_KEY) } else { Ok(()) }
     }
 
-    /// Adds what a nested transaction may write; of its branches, only one is done.
+    /// Adds a nested transaction's writes. Its two branches may overlap, because only one runs.
     fn nest(&mut self, success: Self, failure: Self) -> Result<(), Refusal> {
         let puts: BTreeSet<Bytes> = success.puts.union(&failure.puts).cloned().collect();
         let deletes = success.deletes.into_iter().chain(failure.deletes);
@@ -128,7 +128,7 @@ impl Writes {
     }
 }
 
-/// What operations may write; refused if one of them could write what another one does, but for what two delete.
+/// Collects the writes of `ops`. Fails if two operations could write the same key, unless both are deletes.
 fn writes(ops: &[RequestOp]) -> Result<Writes, Refusal> {
     let mut all = Writes::default();
     for op in ops {

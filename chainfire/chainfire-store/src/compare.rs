@@ -15,9 +15,11 @@ use crate::{
     view::{self, View},
 };
 
-/// Whether it holds for every key of its range. A value compares with that of no key that is not there.
+/// Whether the comparison holds for every key in its range. A value comparison against a missing key is
+/// always false.
 pub(crate) fn holds(view: &mut impl View, compare: &Compare) -> Result<bool, StoreError> {
-    let (mut found, mut holds) = (false, true);
+    let mut found = false;
+    let mut holds = true;
     view::records(view, &view::range_of(&compare.key, &compare.range_end), |kv, _| {
         found = true;
         holds = holds_for(compare, &kv);
@@ -31,10 +33,10 @@ pub(crate) fn holds(view: &mut impl View, compare: &Compare) -> Result<bool, Sto
 
 fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     let order = match compare.target() {
-        CompareTarget::Version => kv.version.cmp(&number(compare)),
-        CompareTarget::Create => kv.create_revision.cmp(&number(compare)),
-        CompareTarget::Mod => kv.mod_revision.cmp(&number(compare)),
-        CompareTarget::Lease => kv.lease.cmp(&number(compare)),
+        CompareTarget::Version => kv.version.cmp(&operand(compare)),
+        CompareTarget::Create => kv.create_revision.cmp(&operand(compare)),
+        CompareTarget::Mod => kv.mod_revision.cmp(&operand(compare)),
+        CompareTarget::Lease => kv.lease.cmp(&operand(compare)),
         CompareTarget::Value => match &compare.target_union {
             Some(TargetUnion::Value(value)) => kv.value.cmp(value),
             _ => kv.value[..].cmp(&[]),
@@ -48,8 +50,8 @@ fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// The number that a compare names, if it is of what is compared; otherwise 0, as in etcd.
-fn number(compare: &Compare) -> i64 {
+/// The comparison's numeric operand, or 0 if its type does not match the target, as in etcd.
+fn operand(compare: &Compare) -> i64 {
     match (compare.target(), &compare.target_union) {
         (CompareTarget::Version, Some(TargetUnion::Version(number)))
         | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))

@@ -4,16 +4,16 @@ use flaredb_engine::{EngineError, ReadError};
 
 use crate::refusal::{COMPACTED, FUTURE_REVISION, Refusal};
 
-/// Why a read brought nothing.
+/// An error from a store operation.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The request does not fit the state.
+    /// The request was rejected with an etcd error.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The replica is getting its whole state from a snapshot; nothing can be read until it has it.
+    /// The replica is installing a snapshot and cannot be read until that finishes.
     #[error("this replica is being replaced by a snapshot")]
     Installing,
-    /// The state cannot be read.
+    /// The storage engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
 }

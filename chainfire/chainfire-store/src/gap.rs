@@ -1,74 +1,69 @@
-//! The gap behind a backup.
+//! The revision gap after a restore.
 //!
-//! Whoever restores a backup undoes what was written after it, and clients go on that have read that. So the store never
-//! makes a revision that the old one may have made: the first change makes one far behind the backup, and what is between
-//! them is answered like what is compacted. So a client that knows such a revision reads anew.
+//! Restoring a backup rolls back later writes that clients may have read. The store therefore never reuses a
+//! revision that the old store may have issued. Its first change gets a much higher revision, and the skipped
+//! revisions are reported as compacted, which makes those clients read again.
 
 use crate::{Store, StoreError, internal::Settings};
 
-/// Revisions that were never this store's, but perhaps those of the store whose backup it was made of.
+/// Revisions that a restored store skipped because the original store may have used them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gap {
-    left_at: i64,
-    goes_on_at: i64,
+    restored_revision: i64,
+    next_revision: i64,
 }
 
 impl Gap {
-    fn passes_over(self, revision: i64) -> bool {
-        self.left_at < revision && revision < self.goes_on_at.saturating_sub(1)
+    fn contains(self, revision: i64) -> bool {
+        self.restored_revision < revision && revision < self.next_revision.saturating_sub(1)
     }
 
-    /// From where on a watch may begin, if it cannot begin at `from` because nothing here tells what a backup has undone of
-    /// what its client knows.
+    /// If a watch starting at `from` implies that its client saw rolled-back revisions, returns the earliest
+    /// revision at which it may restart.
     pub fn resumes_at(self, from: i64) -> Option<i64> {
-        self.passes_over(from.saturating_sub(1)).then_some(self.goes_on_at)
+        self.contains(from.saturating_sub(1)).then_some(self.next_revision)
     }
 }
 
 impl Settings {
     fn gap(&self) -> Gap {
-        Gap { left_at: self.left_at, goes_on_at: self.goes_on_at }
+        Gap { restored_revision: self.left_at, next_revision: self.goes_on_at }
     }
 
-    /// Whether a revision is in the gap.
-    pub(crate) fn passes_over(&self, revision: i64) -> bool {
-        self.gap().passes_over(revision)
+    pub(crate) fn is_in_gap(&self, revision: i64) -> bool {
+        self.gap().contains(revision)
     }
 
-    /// Leaves out `count` revisions after the current one, or widens the gap if the store is still at its start.
+    /// Leaves out `count` revisions after the current one, or widens the gap if the store is still at its
+    /// start.
     pub(crate) fn skip(&mut self, revision: i64, count: i64) {
         if self.goes_on_at > 0 && revision <= self.left_at {
             self.goes_on_at = self.goes_on_at.saturating_add(count);
         } else {
-            self.go_on(revision, revision.saturating_add(count));
+            self.set_gap(revision, revision.saturating_add(count));
         }
     }
 
-    /// Makes a gap behind a revision. History goes no further back than to the gap before it.
-    pub(crate) fn go_on(&mut self, left_at: i64, goes_on_at: i64) {
+    /// Records a new gap. Only one gap is tracked, so history up to the end of any earlier gap is compacted.
+    pub(crate) fn set_gap(&mut self, restored_revision: i64, next_revision: i64) {
         if self.goes_on_at > 0 {
             self.compacted = self.compacted.max(self.goes_on_at - 1);
         }
-        (self.left_at, self.goes_on_at) = (left_at, goes_on_at);
+        self.left_at = restored_revision;
+        self.goes_on_at = next_revision;
     }
 }
 
 impl Store {
-    /// The gap behind the backup that the store was made of, until history does not reach back to it.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The revision gap left by a restore, or `None` if there is no gap in the retained history.
     pub fn gap(&self) -> Result<Option<Gap>, StoreError> {
         let settings = self.settings()?;
         Ok((settings.goes_on_at > 0).then(|| settings.gap()))
     }
 
-    /// Whether nothing has changed since the store was made of a backup, so that whoever changes something has to propose
-    /// [`Leap`](crate::internal::Leap) first.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn has_to_leap(&self) -> Result<bool, StoreError> {
+    /// Whether the store is unchanged since it was restored, so that [`Leap`](crate::internal::Leap) must be
+    /// proposed before the first write.
+    pub fn needs_revision_bump(&self) -> Result<bool, StoreError> {
         let settings = self.settings()?;
         Ok(settings.goes_on_at > 0 && self.revision() <= settings.left_at)
     }
@@ -87,13 +82,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_between_a_backup_and_the_first_change_behind_it_is_nobodys() {
+    fn gap_covers_revisions_between_backup_and_first_change() {
         let mut settings = Settings::default();
-        assert!(!settings.passes_over(1) && !settings.passes_over(i64::MAX));
-        settings.go_on(10, 100);
-        let passed: Vec<_> = (0..200).filter(|revision| settings.passes_over(*revision)).collect();
-        assert_eq!(passed, (11..99).collect::<Vec<_>>());
-        settings.go_on(150, 1_000);
+        assert!(!settings.is_in_gap(1) && !settings.is_in_gap(i64::MAX));
+        settings.set_gap(10, 100);
+        let skipped: Vec<_> = (0..200).filter(|revision| settings.is_in_gap(*revision)).collect();
+        assert_eq!(skipped, (11..99).collect::<Vec<_>>());
+        settings.set_gap(150, 1_000);
         assert_eq!((settings.compacted, settings.left_at), (99, 150));
     }
 }

@@ -1,4 +1,4 @@
-//! One number for all records at a revision, the same on every replica that has it.
+//! A checksum of all records at a revision, for comparing replicas.
 
 use std::ops::ControlFlow;
 
@@ -14,19 +14,19 @@ use crate::{
 pub struct KeysHash {
     /// CRC-32 over all records, in the order of keys.
     pub hash: u32,
-    /// The revision that they are of.
+    /// The revision that was hashed.
     pub revision: i64,
-    /// The revision up to which history is forgotten.
+    /// The compaction revision.
     pub compacted: i64,
 }
 
 impl Store {
-    /// A hash of the records at a revision (0: the present one).
+    /// Hashes the records at `revision`, or at the current revision if it is 0.
     ///
     /// # Errors
-    /// When the revision is compacted or not reached, or the state cannot be read.
+    /// If the revision is compacted or in the future, or storage fails.
     pub fn hash_kv(&self, revision: i64) -> Result<KeysHash, StoreError> {
-        let compacted = self.readable(revision)?;
+        let compacted = self.check_readable(revision)?;
         let mut hash = crc32fast::Hasher::new();
         let Some(info) = self.namespace() else {
             return Ok(KeysHash { hash: hash.finalize(), revision: self.revision(), compacted });

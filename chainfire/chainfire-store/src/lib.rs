@@ -1,18 +1,19 @@
-//! ChainFire's state machine: etcd's keys with revisions, leases, users and alarms, over the engine's rows and history.
+//! ChainFire's state machine: etcd's keys with revisions, leases, users and alarms, over the engine's rows
+//! and history.
 //!
-//! Start at [`Store::open`] and drive it with [`Store::apply`]; reads ([`Store::range`], [`Store::events`],
-//! [`Store::lease`], [`Store::auth`]) go straight to the engine beside it.
+//! Start at [`Store::open`] and drive it with [`Store::apply`]. Reads ([`Store::range`], [`Store::events`],
+//! [`Store::lease`], [`Store::auth`]) access the engine directly and concurrently.
 //!
 //! # Invariants
-//! - What a command does and answers depends on the state and the command alone, so all replicas agree. Numbers of
-//!   leases and hashes of passwords are chosen by who proposes.
-//! - A command is refused before it has written anything, or not at all.
-//! - One command that writes makes one revision, as etcd's do: the first of an empty store is 2.
-//! - Refusals are etcd's, to the letter.
+//! - Commands are deterministic, so all replicas agree. The proposer chooses lease IDs and password hashes.
+//! - A command can be rejected only before it has written anything.
+//! - As in etcd, each writing command creates one revision, and the first write to an empty store is
+//!   revision 2.
+//! - Error messages match etcd's exactly.
 //!
-//! # What it refuses to do
-//! It knows no network, no consensus and no time. Whether a lease's time is over is the leader's to say; what the leader
-//! says counts only while it is the leader of the last term that began.
+//! # Out of scope
+//! The store has no networking, consensus or clock. The leader decides when leases expire, and its decisions
+//! apply only if its term is the latest one begun in the log.
 
 mod apply;
 mod auth;
@@ -36,7 +37,7 @@ mod select;
 mod store;
 mod view;
 
-/// What nodes propose, and what comes of it.
+/// The commands in the Raft log and their outcomes.
 #[allow(
     missing_docs,
     unreachable_pub,

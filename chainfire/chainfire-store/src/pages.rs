@@ -1,7 +1,8 @@
-//! Counts for paged ranges. Responses count the whole range, even beyond the limit; this avoids recounting the rest for every page.
+//! Caches counts for paginated ranges. A response counts the whole range, even beyond the limit, and this
+//! avoids recounting for every page.
 //!
-//! The next page of the same revision begins right behind the last record, so what is left there is known when a page is
-//! answered. It is remembered for the pages that were answered last.
+//! The next page at the same revision starts right after the last record, so its count is already known when
+//! a page is served.
 
 use std::{
     collections::VecDeque,
@@ -14,55 +15,58 @@ use chainfire_proto::etcdserverpb::{
     range_request::{SortOrder, SortTarget},
 };
 
-/// As many as read pages at the same time.
+/// Cache capacity, which is the number of concurrent scans supported.
 const PAGES_MAX: usize = 64;
-/// What is left behind longer keys is counted anew.
+/// Ranges with longer keys are not cached.
 const KEYS_BYTES_MAX: usize = 8 << 10;
 
-/// What is left behind the pages that were answered last.
+/// The remaining record counts of recently served pages.
 #[derive(Debug, Default)]
-pub(crate) struct Pages(Mutex<VecDeque<Rest>>);
+pub(crate) struct PageCounts(Mutex<VecDeque<NextPage>>);
 
-/// The range of a next page.
+/// The range and record count of an expected next page.
 #[derive(Debug, PartialEq, Eq)]
-struct Rest {
+struct NextPage {
     revision: i64,
     start: Bytes,
     end: Bytes,
     count: i64,
 }
 
-impl Pages {
-    fn rests(&self) -> MutexGuard<'_, VecDeque<Rest>> {
-        // Every change under it is one step, so a panic elsewhere left nothing half done.
+impl PageCounts {
+    fn entries(&self) -> MutexGuard<'_, VecDeque<NextPage>> {
+        // Each update is a single step, so the data is consistent even if the lock is poisoned.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How many records there are in the range of a request, if it asks for a next page.
+    /// Returns the cached record count if the request continues a recent scan.
     pub(crate) fn count(&self, request: &RangeRequest) -> Option<i64> {
-        let is_asked = |rest: &&Rest| {
-            rest.revision == request.revision && rest.start == request.key && rest.end == request.range_end
+        let matches_request = |entry: &&NextPage| {
+            entry.revision == request.revision && entry.start == request.key && entry.end == request.range_end
         };
-        is_page(request).then(|| self.rests().iter().find(is_asked).map(|rest| rest.count)).flatten()
+        is_page(request)
+            .then(|| self.entries().iter().find(matches_request).map(|entry| entry.count))
+            .flatten()
     }
 
-    /// Remembers what is left behind an answer that was read at a revision.
-    pub(crate) fn note(&self, request: &RangeRequest, revision: i64, answer: &RangeResponse) {
-        let Some(last) = answer.kvs.last().filter(|_| answer.more && is_page(request)) else { return };
+    /// Caches the count of records that follow `response`, which was read at `revision`.
+    pub(crate) fn record(&self, request: &RangeRequest, revision: i64, response: &RangeResponse) {
+        let Some(last) = response.kvs.last().filter(|_| response.more && is_page(request)) else { return };
         if last.key.len() + request.range_end.len() > KEYS_BYTES_MAX {
             return;
         }
-        let (start, end) = (last.key.iter().copied().chain([0]).collect(), request.range_end.clone());
-        let count = answer.count - i64::try_from(answer.kvs.len()).unwrap_or(i64::MAX);
-        let mut rests = self.rests();
-        if rests.len() == PAGES_MAX {
-            rests.pop_front();
+        let start = last.key.iter().copied().chain([0]).collect();
+        let end = request.range_end.clone();
+        let count = response.count - i64::try_from(response.kvs.len()).unwrap_or(i64::MAX);
+        let mut entries = self.entries();
+        if entries.len() == PAGES_MAX {
+            entries.pop_front();
         }
-        rests.push_back(Rest { revision, start, end, count });
+        entries.push_back(NextPage { revision, start, end, count });
     }
 }
 
-/// Whether an answer has the first records of the range, and is followed by the next ones.
+/// Whether the request is a plain page: limited, in ascending key order and without revision filters.
 pub(crate) fn is_page(request: &RangeRequest) -> bool {
     let is_by_key = matches!(request.sort_order(), SortOrder::None | SortOrder::Ascend)
         && request.sort_target() == SortTarget::Key;
@@ -85,15 +89,15 @@ mod tests {
         RangeRequest { key: key.into(), range_end: "z".into(), limit: 1, revision, ..RangeRequest::default() }
     }
 
-    fn answer(key: &'static str, count: i64) -> RangeResponse {
+    fn response(key: &'static str, count: i64) -> RangeResponse {
         let kvs = vec![KeyValue { key: key.into(), ..KeyValue::default() }];
         RangeResponse { kvs, more: true, count, ..RangeResponse::default() }
     }
 
     #[test]
-    fn rest_is_known_for_the_next_page_of_the_same_revision_and_nothing_else() {
-        let pages = Pages::default();
-        pages.note(&request("a", 0), 7, &answer("b", 10));
+    fn count_is_cached_only_for_exact_next_page() {
+        let pages = PageCounts::default();
+        pages.record(&request("a", 0), 7, &response("b", 10));
         assert_eq!(pages.count(&request("b\0", 7)), Some(9));
         assert_eq!(pages.count(&request("b\0", 8)), None);
         assert_eq!(pages.count(&request("b", 7)), None);
@@ -101,10 +105,10 @@ mod tests {
     }
 
     #[test]
-    fn so_many_pages_are_remembered_and_no_more() {
-        let pages = Pages::default();
-        (0..100).for_each(|revision| pages.note(&request("a", 0), revision, &answer("b", 10)));
-        assert_eq!(pages.rests().len(), PAGES_MAX);
+    fn cache_is_bounded() {
+        let pages = PageCounts::default();
+        (0..100).for_each(|revision| pages.record(&request("a", 0), revision, &response("b", 10)));
+        assert_eq!(pages.entries().len(), PAGES_MAX);
         assert_eq!(pages.count(&request("b\0", 99)), Some(9));
         assert_eq!(pages.count(&request("b\0", 1)), None);
     }

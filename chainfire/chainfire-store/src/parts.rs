@@ -1,4 +1,5 @@
-//! Ranges with more records than one command deletes, so that none holds up others for long: they are deleted part by part.
+//! Splits a range that is too large for one delete command into chunks, so that no command blocks other
+//! writes for long.
 
 use std::ops::ControlFlow;
 
@@ -7,30 +8,29 @@ use chainfire_proto::KeyRange;
 
 use crate::{
     Store, StoreError,
-    view::{self, Extent, Present, View as _},
+    view::{self, CommittedView, Extent, View as _},
 };
 
-/// What one part has at most: far less than one command would delete.
+/// Maximum size of a chunk. Well below the limit for one command.
 const PART: Extent = Extent { records: 100_000, bytes: 16 << 20 };
 
 impl Store {
-    /// The key before which the first part of a range ends, as far as this replica knows; `None`: it has one part.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
-    pub fn cut(&self, range: &KeyRange) -> Result<Option<Bytes>, StoreError> {
+    /// Returns the exclusive end of the range's first chunk according to this replica, or `None` if the range
+    /// fits in one chunk.
+    pub fn first_chunk_end(&self, range: &KeyRange) -> Result<Option<Bytes>, StoreError> {
         let Some(info) = self.namespace() else { return Ok(None) };
-        let (mut seen, mut cut) = (Extent::default(), None);
-        let mut view = Present { region: self.region(), keys: info.id };
+        let mut extent = Extent::default();
+        let mut chunk_end = None;
+        let mut view = CommittedView { region: self.region(), keys: info.id };
         view.visit(&view::span(range, 0), &mut |row| {
-            if seen.records == PART.records || seen.bytes > PART.bytes {
-                cut = Some(Bytes::copy_from_slice(row.key));
+            if extent.records == PART.records || extent.bytes > PART.bytes {
+                chunk_end = Some(Bytes::copy_from_slice(row.key));
                 return ControlFlow::Break(());
             }
-            seen.records += 1;
-            seen.bytes += row.key.len();
+            extent.records += 1;
+            extent.bytes += row.key.len();
             ControlFlow::Continue(())
         })?;
-        Ok(cut)
+        Ok(chunk_end)
     }
 }

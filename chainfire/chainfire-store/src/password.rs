@@ -1,6 +1,6 @@
-//! Hashes of passwords, made by who proposes: they are random, and slow on purpose.
+//! Password hashing. It runs before a command is proposed, because it is randomized and deliberately slow.
 
-/// As etcd's default.
+/// The bcrypt cost. Matches etcd's default.
 const COST: u32 = 10;
 
 /// Why a password cannot be hashed.
@@ -8,15 +8,15 @@ const COST: u32 = 10;
 #[error("the password cannot be hashed")]
 pub struct PasswordError(#[source] bcrypt::BcryptError);
 
-/// What is kept of a password, for `hashedPassword`. Takes a good part of a second of CPU time.
+/// Hashes a password for the `hashedPassword` field. Takes a large fraction of a second of CPU time.
 ///
 /// # Errors
-/// When there are no random numbers to be had.
+/// If the random number generator fails.
 pub fn hash_password(password: &str) -> Result<String, PasswordError> {
     bcrypt::hash(password, COST).map_err(PasswordError)
 }
 
-/// Whether a hash is of this password. As slow as making one.
+/// Verifies a password against a hash. As slow as hashing.
 pub(crate) fn matches(password: &str, hash: &str) -> bool {
     bcrypt::verify(password, hash).unwrap_or(false)
 }

@@ -9,10 +9,10 @@ use chainfire_proto::etcdserverpb::{
 
 use crate::{StoreError, compare, view::View};
 
-/// For each transaction in the order in which they are done, whether its compares hold.
+/// The compare results of a transaction and its nested transactions, in execution order.
 pub(crate) type Path = VecDeque<bool>;
 
-/// Finds the way through a transaction.
+/// Evaluates all compares that determine which branches run.
 pub(crate) fn find(view: &mut impl View, txn: &TxnRequest) -> Result<Path, StoreError> {
     let mut path = Path::new();
     walk(view, txn, &mut path)?;
@@ -36,14 +36,15 @@ fn walk(view: &mut impl View, txn: &TxnRequest, path: &mut Path) -> Result<(), S
     Ok(())
 }
 
-/// The operations that are done if the compares hold, or do not.
+/// The success or failure branch.
 pub(crate) fn branch(txn: &TxnRequest, holds: bool) -> &[RequestOp] {
     if holds { &txn.success } else { &txn.failure }
 }
 
-/// The operations on the way, without the transactions around them, in order.
+/// The operations of the selected branches, flattened in execution order.
 pub(crate) fn ops<'t>(txn: &'t TxnRequest, path: &Path) -> Vec<&'t Op> {
-    let (mut path, mut ops) = (path.clone(), Vec::new());
+    let mut path = path.clone();
+    let mut ops = Vec::new();
     collect(txn, &mut path, &mut ops);
     ops
 }
@@ -58,8 +59,8 @@ fn collect<'t>(txn: &'t TxnRequest, path: &mut Path, ops: &mut Vec<&'t Op>) {
     }
 }
 
-/// Does what is on the way, one operation after the other; the answers in the shape of the transaction.
-pub(crate) fn follow(
+/// Executes the selected branches in order. The responses are nested like the transaction.
+pub(crate) fn execute(
     txn: &TxnRequest,
     path: &mut Path,
     perform: &mut dyn FnMut(&Op) -> Result<Response, StoreError>,
@@ -69,8 +70,8 @@ pub(crate) fn follow(
     for op in branch(txn, succeeded).iter().filter_map(|op| op.request.as_ref()) {
         let response = match op {
             Op::RequestTxn(txn) => {
-                let nested = follow(txn, path, perform)?;
-                // As in etcd, it is there and says nothing.
+                let nested = execute(txn, path, perform)?;
+                // As in etcd, a nested response has an empty header.
                 Response::ResponseTxn(TxnResponse { header: Some(ResponseHeader::default()), ..nested })
             }
             op => perform(op)?,

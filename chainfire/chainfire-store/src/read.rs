@@ -1,4 +1,4 @@
-//! Reading keys, on behalf of somebody, from what this replica has.
+//! Authorized reads from the local replica.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -20,77 +20,74 @@ use crate::{
     refusal::KEY_NOT_FOUND,
     select,
     store::FIRST_REVISION,
-    view::{self, Present, View, Visitor},
+    view::{self, CommittedView, View, Visitor},
 };
 
-/// How often a transaction is begun anew because its revision was compacted while it was read.
+/// Maximum number of attempts for a read-only transaction whose revision is compacted while it runs.
 const ATTEMPTS_MAX: usize = 5;
 
 impl Store {
-    /// Answers a Range request; the header holds the revision alone.
+    /// Serves a Range request. Only the revision is set in the header.
     ///
     /// # Errors
-    /// When the request is wrong, the caller may not read this, the revision is compacted or not reached, the answer
-    /// would be too large, or the state cannot be read.
+    /// If the request is invalid, the caller lacks permission, the revision is compacted or in the future,
+    /// the response is too large, or storage fails.
     pub fn range(&self, caller: &Caller, request: &RangeRequest) -> Result<RangeResponse, StoreError> {
         check_range(request)?;
-        self.guarded(caller, &[view::range_of(&request.key, &request.range_end)], || {
-            self.readable(request.revision)?;
+        self.with_read_permission(caller, &[view::range_of(&request.key, &request.range_end)], || {
+            self.check_readable(request.revision)?;
             let Some(info) = self.namespace() else {
                 return Ok(RangeResponse { header: header(FIRST_REVISION), ..RangeResponse::default() });
             };
             let count = self.pages().count(request);
-            let mut view = Present { region: self.region(), keys: info.id };
-            let (answer, revision) = select::range(&mut view, request, count)?;
-            self.pages().note(request, signed(revision), &answer);
-            Ok(answer)
+            let mut view = CommittedView { region: self.region(), keys: info.id };
+            let (response, revision) = select::range(&mut view, request, count)?;
+            self.pages().record(request, signed(revision), &response);
+            Ok(response)
         })
     }
 
-    /// A record as it is now, whoever asks.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Reads a key's current record, without a permission check.
     pub fn record(&self, key: &Bytes) -> Result<Option<KeyValue>, StoreError> {
         let Some(info) = self.namespace() else { return Ok(None) };
-        let (found, _revision) = self.region().get(info.id, key)?;
-        let found = found.map(|found| record::of_row(key.clone(), &found.value, found.version));
-        Ok(found.transpose()?)
+        let (stored, _revision) = self.region().get(info.id, key)?;
+        let stored = stored.map(|stored| record::from_row(key.clone(), &stored.value, stored.version));
+        Ok(stored.transpose()?)
     }
 
-    /// Answers a transaction that writes nothing ([`is_read_only`](crate::is_read_only)), all of it at one revision.
+    /// Serves a read-only transaction ([`is_read_only`](crate::is_read_only)) at a single revision.
     ///
     /// # Errors
-    /// As [`Store::range`]; also when it would write.
+    /// Same as [`Store::range`], and if the transaction would write.
     pub fn read_txn(&self, caller: &Caller, txn: &TxnRequest) -> Result<TxnResponse, StoreError> {
         check_txn(txn, TXN_OPS_MAX)?;
         let mut ranges = Vec::new();
-        ranges_of(txn, &mut ranges);
-        self.guarded(caller, &ranges, || {
+        collect_read_ranges(txn, &mut ranges);
+        self.with_read_permission(caller, &ranges, || {
             let mut attempts = 0;
             loop {
                 attempts += 1;
-                let revision = self.readable(0).map(|_compacted| unsigned(self.revision()))?;
+                let revision = self.check_readable(0).map(|_compacted| unsigned(self.revision()))?;
                 match self.read_txn_at(txn, revision) {
                     Err(StoreError::Refused(_))
-                        if attempts < ATTEMPTS_MAX && self.has_passed(revision)? => {}
-                    answer => return answer,
+                        if attempts < ATTEMPTS_MAX && self.is_compacted(revision)? => {}
+                    result => return result,
                 }
             }
         })
     }
 
-    fn has_passed(&self, revision: u64) -> Result<bool, StoreError> {
+    fn is_compacted(&self, revision: u64) -> Result<bool, StoreError> {
         Ok(signed(revision) < self.compacted()?)
     }
 
     fn read_txn_at(&self, txn: &TxnRequest, revision: u64) -> Result<TxnResponse, StoreError> {
         let keys = self.namespace().map(|info| info.id);
         let mut view = AtRevision { store: self, keys, revision };
-        let mut way = path::find(&mut view, txn)?;
-        let response = path::follow(txn, &mut way, &mut |op| match op {
+        let mut branches = path::find(&mut view, txn)?;
+        let response = path::execute(txn, &mut branches, &mut |op| match op {
             Op::RequestRange(range) => {
-                self.readable(range.revision)?;
+                self.check_readable(range.revision)?;
                 Ok(Response::ResponseRange(select::range(&mut view, range, None)?.0))
             }
             _ => Err(KEY_NOT_FOUND.into()),
@@ -98,8 +95,8 @@ impl Store {
         Ok(TxnResponse { header: header(revision), ..response })
     }
 
-    /// Reads ranges, if the caller may, and still may when they have been read.
-    fn guarded<T>(
+    /// Runs `read`, checking the caller's permissions both before and after it.
+    fn with_read_permission<T>(
         &self,
         caller: &Caller,
         ranges: &[KeyRange],
@@ -107,32 +104,32 @@ impl Store {
     ) -> Result<T, StoreError> {
         let auth = self.auth()?;
         ranges.iter().try_for_each(|range| auth.may_read(caller, range))?;
-        let answer = read()?;
-        // What nobody was asked for was everybody's when the reading began.
+        let response = read()?;
+        // If authentication was disabled when the read began, no second check is needed.
         if auth.enabled() {
-            let now = self.auth()?;
-            ranges.iter().try_for_each(|range| now.may_read(caller, range))?;
+            let current_auth = self.auth()?;
+            ranges.iter().try_for_each(|range| current_auth.may_read(caller, range))?;
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// What a transaction may read.
-fn ranges_of(txn: &TxnRequest, ranges: &mut Vec<KeyRange>) {
+/// Collects every range that a transaction may read.
+fn collect_read_ranges(txn: &TxnRequest, ranges: &mut Vec<KeyRange>) {
     ranges.extend(txn.compare.iter().map(|compare| view::range_of(&compare.key, &compare.range_end)));
     for op in txn.success.iter().chain(&txn.failure) {
         match &op.request {
             Some(Op::RequestRange(range)) => ranges.push(view::range_of(&range.key, &range.range_end)),
-            Some(Op::RequestTxn(txn)) => ranges_of(txn, ranges),
+            Some(Op::RequestTxn(txn)) => collect_read_ranges(txn, ranges),
             _ => {}
         }
     }
 }
 
-/// The store as it was at one revision, which several reads are of.
+/// A view pinned to one revision, so that several reads are consistent.
 struct AtRevision<'a> {
     store: &'a Store,
-    /// `None`: nothing has happened yet.
+    /// `None` if the store has never been written.
     keys: Option<NamespaceId>,
     revision: u64,
 }
@@ -140,28 +137,28 @@ struct AtRevision<'a> {
 impl View for AtRevision<'_> {
     fn get(&mut self, key: &[u8]) -> Result<(Option<Versioned>, u64), StoreError> {
         let Some(keys) = self.keys else { return Ok((None, self.revision)) };
-        let (found, _newer) = self.store.region().get(keys, key)?;
-        if found.as_ref().is_some_and(|found| found.version <= self.revision) {
-            return Ok((found, self.revision));
+        let (stored, _newer) = self.store.region().get(keys, key)?;
+        if stored.as_ref().is_some_and(|stored| stored.version <= self.revision) {
+            return Ok((stored, self.revision));
         }
-        let mut found = None;
+        let mut stored = None;
         let key = KeyRange::One(key.to_vec().into());
         self.visit(&view::span(&key, 0), &mut |row| {
-            found = Some(Versioned { value: row.value.to_vec().into(), version: row.version });
+            stored = Some(Versioned { value: row.value.to_vec().into(), version: row.version });
             std::ops::ControlFlow::Continue(())
         })?;
-        Ok((found, self.revision))
+        Ok((stored, self.revision))
     }
 
     fn revision(&self) -> u64 {
         self.revision
     }
 
-    fn visit(&mut self, span: &Span, look: &mut Visitor<'_>) -> Result<u64, StoreError> {
+    fn visit(&mut self, span: &Span, visitor: &mut Visitor<'_>) -> Result<u64, StoreError> {
         let Some(keys) = self.keys else { return Ok(self.revision) };
         let revision = span.revision.unwrap_or(self.revision);
         let span = Span { revision: Some(revision), ..span.clone() };
-        self.store.region().visit(keys, &span, look)?;
+        self.store.region().visit(keys, &span, visitor)?;
         Ok(self.revision)
     }
 }

@@ -1,5 +1,5 @@
-//! Record encoding: three varints (create revision, write count, lease), then the value. The last write's revision is the engine's
-//! version.
+//! Record encoding: three varints (create revision, write count, lease), then the value. The last write's
+//! revision is the engine's version.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use chainfire_proto::mvccpb::KeyValue;
@@ -9,20 +9,20 @@ use prost::encoding::{decode_varint, encode_varint};
 use crate::number::{signed, unsigned};
 
 const DAMAGED: EngineError = EngineError::Corrupt { what: "record" };
-/// Three varints, at most.
+/// Maximum size of three varints.
 const HEADER_BYTES_MAX: usize = 30;
 
-/// What is known of a record besides its value.
+/// A record's metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) create_revision: u64,
     pub(crate) version: u64,
-    /// 0: it stays.
+    /// The lease ID, or 0 for none.
     pub(crate) lease: i64,
 }
 
 impl Header {
-    /// A row with this value.
+    /// Encodes the header and `value` as a row.
     pub(crate) fn encode(self, value: &[u8]) -> Bytes {
         let mut row = BytesMut::with_capacity(HEADER_BYTES_MAX + value.len());
         encode_varint(self.create_revision, &mut row);
@@ -32,10 +32,12 @@ impl Header {
         row.freeze()
     }
 
-    /// Reads a row back.
+    /// Splits a row into its header and value.
     pub(crate) fn decode(mut row: &[u8]) -> Result<(Self, &[u8]), EngineError> {
         let mut field = || decode_varint(&mut row).map_err(|_damaged| DAMAGED);
-        let (create_revision, version, lease) = (field()?, field()?, signed(field()?));
+        let create_revision = field()?;
+        let version = field()?;
+        let lease = signed(field()?);
         Ok((Self { create_revision, version, lease }, row))
     }
 
@@ -51,32 +53,32 @@ impl Header {
     }
 }
 
-/// The record that one looks at.
-pub(crate) fn of_view(record: RecordView<'_>) -> Result<KeyValue, EngineError> {
+/// Decodes a borrowed record, copying its key and value.
+pub(crate) fn from_view(record: RecordView<'_>) -> Result<KeyValue, EngineError> {
     let (header, value) = Header::decode(record.value)?;
     Ok(header.record(Bytes::copy_from_slice(record.key), Bytes::copy_from_slice(value), record.version))
 }
 
-/// The record of a row, whose value stays part of it.
-pub(crate) fn of_row(key: Bytes, row: &Bytes, version: u64) -> Result<KeyValue, EngineError> {
+/// Decodes a row without copying its value.
+pub(crate) fn from_row(key: Bytes, row: &Bytes, version: u64) -> Result<KeyValue, EngineError> {
     let (header, value) = Header::decode(row)?;
     Ok(header.record(key, row.slice_ref(value), version))
 }
 
-/// A record that a write meets.
+/// The record that a write replaces.
 #[derive(Debug)]
-pub(crate) struct Before {
+pub(crate) struct ExistingRecord {
     pub(crate) header: Header,
     pub(crate) current: Current,
-    /// What it held, if that was read.
+    /// The full record, if it was loaded.
     pub(crate) kv: Option<KeyValue>,
 }
 
-impl Before {
-    pub(crate) fn of(key: Bytes, found: &Versioned) -> Result<Self, EngineError> {
-        let current = Current::new(found.version, &found.value);
-        let (header, value) = Header::decode(&found.value)?;
-        let kv = header.record(key, found.value.slice_ref(value), found.version);
+impl ExistingRecord {
+    pub(crate) fn decode(key: Bytes, stored: &Versioned) -> Result<Self, EngineError> {
+        let current = Current::new(stored.version, &stored.value);
+        let (header, value) = Header::decode(&stored.value)?;
+        let kv = header.record(key, stored.value.slice_ref(value), stored.version);
         Ok(Self { header, current, kv: Some(kv) })
     }
 }

@@ -4,37 +4,37 @@ use std::borrow::Cow;
 
 use crate::internal::Refused;
 
-/// gRPC's codes, as far as etcd uses them.
+/// The gRPC status codes that etcd uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i32)]
 pub enum Code {
-    /// The request is wrong, whatever the state.
+    /// The request is invalid regardless of the store's state.
     InvalidArgument = 3,
-    /// What it names is not there.
+    /// The named resource does not exist.
     NotFound = 5,
-    /// The user may not do this.
+    /// The user lacks permission.
     PermissionDenied = 7,
-    /// A bound is reached.
+    /// A limit has been reached.
     ResourceExhausted = 8,
-    /// The state forbids it.
+    /// The store's state does not allow the operation.
     FailedPrecondition = 9,
-    /// A revision that cannot be read.
+    /// A revision or TTL is out of range.
     OutOfRange = 11,
-    /// Nobody who could do it can be reached now.
+    /// The cluster cannot serve the request right now.
     Unavailable = 14,
-    /// Replicas differ.
+    /// Replicas have diverged.
     DataLoss = 15,
-    /// Nobody knows who asks.
+    /// The auth token is invalid.
     Unauthenticated = 16,
 }
 
-/// A refusal: nothing has changed.
+/// An etcd error: a status code and its exact message. A command that the store rejects changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// gRPC's code.
+    /// The gRPC status code.
     pub code: i32,
-    /// etcd's words.
+    /// etcd's error message.
     pub message: Cow<'static, str>,
 }
 

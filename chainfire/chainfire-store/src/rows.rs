@@ -1,4 +1,4 @@
-//! Key layout of the state's small rows: one letter for the kind, then the row's name.
+//! Key layout of the auxiliary rows: a one-letter kind, followed by the row's name or ID.
 
 use bytes::Bytes;
 use flaredb_engine::EngineError;
@@ -6,7 +6,7 @@ use prost::Message;
 
 use crate::number::unsigned;
 
-/// What there is one of.
+/// Key of the singleton settings row.
 pub(crate) const SETTINGS: &[u8] = b"s";
 const LEASE: u8 = b'l';
 const GRANT: u8 = b'g';
@@ -20,7 +20,7 @@ fn row(kind: u8, name: &[u8]) -> Vec<u8> {
     [&[kind], name].concat()
 }
 
-/// Keeps the order of numbers below and above zero.
+/// Encodes a signed ID so that byte order matches numeric order.
 fn ordered(id: i64) -> [u8; 8] {
     (unsigned(id) ^ (1 << 63)).to_be_bytes()
 }
@@ -29,27 +29,27 @@ pub(crate) fn lease(id: i64) -> Vec<u8> {
     row(LEASE, &ordered(id))
 }
 
-/// Says which lease the entry of this position granted, so that grants can be followed in their order.
+/// Key of the index row that maps a grant's log index to its lease, for scanning leases in grant order.
 pub(crate) fn grant(epoch: u64) -> Vec<u8> {
     row(GRANT, &epoch.to_be_bytes())
 }
 
-/// The grants behind the entry of this position.
+/// The key range of grants after log index `after`.
 pub(crate) fn grants(after: u64) -> (Vec<u8>, Vec<u8>) {
     (grant(after.saturating_add(1)), vec![GRANT + 1])
 }
 
-/// Says that keys of a lease that has ended are still there.
+/// Key of the marker for a revoked lease that still has keys.
 pub(crate) fn leftover(id: i64) -> Vec<u8> {
     row(LEFTOVER, &ordered(id))
 }
 
-/// Where all of those are.
+/// The key range of all leftover markers.
 pub(crate) fn leftovers() -> (Vec<u8>, Vec<u8>) {
     (vec![LEFTOVER], vec![LEFTOVER + 1])
 }
 
-/// The leases behind this one (`None`: all).
+/// The key range of leases with an ID above `after`, or of all leases if it is `None`.
 pub(crate) fn leases(after: Option<i64>) -> (Vec<u8>, Vec<u8>) {
     let mut start = after.map_or_else(|| vec![LEASE], lease);
     if after.is_some() {
@@ -64,12 +64,12 @@ pub(crate) fn lease_id(row: &[u8]) -> Result<i64, EngineError> {
     Ok((u64::from_be_bytes(id) ^ (1 << 63)).cast_signed())
 }
 
-/// Says that a key goes with a lease.
+/// Key of the row that attaches `key` to a lease.
 pub(crate) fn lease_key(id: i64, key: &[u8]) -> Vec<u8> {
     [&[LEASE_KEY], &ordered(id)[..], key].concat()
 }
 
-/// The rows of the keys of a lease.
+/// The key range of a lease's attachment rows.
 pub(crate) fn lease_keys(id: i64) -> (Vec<u8>, Vec<u8>) {
     let end = id.checked_add(1).map_or_else(|| vec![LEASE_KEY + 1], |next| lease_key(next, &[]));
     (lease_key(id, &[]), end)
@@ -103,13 +103,13 @@ pub(crate) fn users() -> (Vec<u8>, Vec<u8>) {
     (vec![USER], vec![USER + 1])
 }
 
-/// What a row of a user or role is called.
+/// Extracts the name from a user or role row key.
 pub(crate) fn name(row: &[u8]) -> Result<String, EngineError> {
     let name = String::from_utf8(row.get(1..).unwrap_or_default().to_vec());
     name.map_err(|_damaged| EngineError::Corrupt { what: "name" })
 }
 
-/// Reads what a row holds; `None`: the default.
+/// Decodes a row. A missing row yields the default value.
 pub(crate) fn decode<T: Message + Default>(row: Option<Bytes>) -> Result<T, EngineError> {
     let row = row.unwrap_or_default();
     T::decode(row).map_err(|_damaged| EngineError::Corrupt { what: "small row" })
@@ -123,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn leases_sort_by_number_and_their_keys_keep_to_themselves(one: i64, two: i64, key: Vec<u8>) {
+        fn lease_rows_sort_by_id_and_key_ranges_are_disjoint(one: i64, two: i64, key: Vec<u8>) {
             prop_assert_eq!(lease(one).cmp(&lease(two)), one.cmp(&two));
             prop_assert_eq!(lease_id(&lease(one)).unwrap(), one);
             let row = lease_key(one, &key);

@@ -21,33 +21,37 @@ use crate::{
     view::{self, View},
 };
 
-/// An answer of more bytes is refused; who wants more asks for pages.
-pub(crate) const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// Records beyond twice the limit that are kept before those that cannot be among the first are dropped.
+/// Larger responses are rejected. Clients must paginate.
+pub(crate) const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// A sorted selection is pruned to its limit once it holds twice the limit plus this number of records.
 const SPARE_RECORDS: usize = 1_024;
 
-/// Answers a Range request that is well-formed; returns also the revision that was read. Where it is known how many records
-/// there are, nothing is looked at behind the limit.
+/// Serves a validated Range request and also returns the revision that was read. Given `known_count`, the
+/// scan stops at the limit.
 pub(crate) fn range(
     view: &mut impl View,
     request: &RangeRequest,
-    known: Option<i64>,
+    known_count: Option<i64>,
 ) -> Result<(RangeResponse, u64), StoreError> {
     let range = view::range_of(&request.key, &request.range_end);
-    let mut selection = Selection::new(request, known);
+    let mut selection = Selection::new(request, known_count);
     let (revision, read_at) = match &range {
         KeyRange::One(key) if request.revision <= 0 => {
-            let (found, revision) = view.get(key)?;
-            if let Some(found) = found {
-                let row = RecordView { key, value: &found.value, version: found.version };
-                let _only_one = selection.look(row);
+            let (stored, revision) = view.get(key)?;
+            if let Some(stored) = stored {
+                let row = RecordView { key, value: &stored.value, version: stored.version };
+                let _only_one = selection.visit(row);
             }
             (revision, revision)
         }
         _ => {
-            let seen = view.visit(&view::span(&range, request.revision), &mut |row| selection.look(row))?;
-            // As in etcd, the header says how far the store is, not what was read.
-            (if request.revision > 0 { view.revision().max(seen) } else { seen }, seen)
+            let read_revision =
+                view.visit(&view::span(&range, request.revision), &mut |row| selection.visit(row))?;
+            // As in etcd, the header has the store's current revision, not the one that was read.
+            (
+                if request.revision > 0 { view.revision().max(read_revision) } else { read_revision },
+                read_revision,
+            )
         }
     };
     Ok((selection.finish(revision)?, read_at))
@@ -55,52 +59,57 @@ pub(crate) fn range(
 
 struct Selection<'a> {
     request: &'a RangeRequest,
-    /// `None`: the order of keys, as they come.
+    /// The sort target and whether it is descending. `None` means ascending key order, which needs no
+    /// sorting.
     order: Option<(SortTarget, bool)>,
-    /// Most records; `None`: all.
+    /// `None` means unlimited.
     limit: Option<usize>,
-    /// How many records there are, if that is known.
-    known: Option<i64>,
+    /// The total record count, if it is cached.
+    known_count: Option<i64>,
     kvs: Vec<KeyValue>,
     bytes: usize,
     count: usize,
     more: bool,
-    fault: Option<StoreError>,
+    error: Option<StoreError>,
 }
 
 impl<'a> Selection<'a> {
-    fn new(request: &'a RangeRequest, known: Option<i64>) -> Self {
+    fn new(request: &'a RangeRequest, known_count: Option<i64>) -> Self {
         let target = request.sort_target();
         let order = match (request.sort_order(), target) {
             (SortOrder::None | SortOrder::Ascend, SortTarget::Key) => None,
             (order, target) => Some((target, order == SortOrder::Descend)),
         };
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-        let (kvs, bytes, count, more, fault) = (Vec::new(), 0, 0, false, None);
-        Self { request, order, limit, known, kvs, bytes, count, more, fault }
+        let kvs = Vec::new();
+        let bytes = 0;
+        let count = 0;
+        let more = false;
+        let error = None;
+        Self { request, order, limit, known_count, kvs, bytes, count, more, error }
     }
 
-    fn look(&mut self, row: RecordView<'_>) -> ControlFlow<()> {
+    fn visit(&mut self, row: RecordView<'_>) -> ControlFlow<()> {
         self.count += 1;
         let is_full = self.more && self.order.is_none();
-        if is_full && self.known.is_some() {
+        if is_full && self.known_count.is_some() {
             return ControlFlow::Break(());
         }
-        // Everything is counted, also behind the limit.
+        // Records beyond the limit are still counted.
         if self.request.count_only || is_full {
             return ControlFlow::Continue(());
         }
-        match self.take(row) {
+        match self.select(row) {
             Ok(()) => ControlFlow::Continue(()),
-            Err(fault) => {
-                self.fault = Some(fault);
+            Err(error) => {
+                self.error = Some(error);
                 ControlFlow::Break(())
             }
         }
     }
 
-    fn take(&mut self, row: RecordView<'_>) -> Result<(), StoreError> {
-        if !self.wants(row)? {
+    fn select(&mut self, row: RecordView<'_>) -> Result<(), StoreError> {
+        if !self.matches_filters(row)? {
             return Ok(());
         }
         if self.order.is_none() && self.limit == Some(self.kvs.len()) {
@@ -114,29 +123,29 @@ impl<'a> Selection<'a> {
         {
             self.prune();
         }
-        if self.bytes > ANSWER_BYTES_MAX {
+        if self.bytes > RESPONSE_BYTES_MAX {
             self.prune();
         }
-        if self.bytes > ANSWER_BYTES_MAX { Err(REQUEST_TOO_LARGE.into()) } else { Ok(()) }
+        if self.bytes > RESPONSE_BYTES_MAX { Err(REQUEST_TOO_LARGE.into()) } else { Ok(()) }
     }
 
-    fn wants(&self, row: RecordView<'_>) -> Result<bool, EngineError> {
+    fn matches_filters(&self, row: RecordView<'_>) -> Result<bool, EngineError> {
         let request = self.request;
-        let inside =
+        let in_bounds =
             |number: i64, min: i64, max: i64| (min == 0 || number >= min) && (max == 0 || number <= max);
-        if !inside(signed(row.version), request.min_mod_revision, request.max_mod_revision) {
+        if !in_bounds(signed(row.version), request.min_mod_revision, request.max_mod_revision) {
             return Ok(false);
         }
         if request.min_create_revision == 0 && request.max_create_revision == 0 {
             return Ok(true);
         }
-        let created = signed(record::Header::decode(row.value)?.0.create_revision);
-        Ok(inside(created, request.min_create_revision, request.max_create_revision))
+        let create_revision = signed(record::Header::decode(row.value)?.0.create_revision);
+        Ok(in_bounds(create_revision, request.min_create_revision, request.max_create_revision))
     }
 
     fn keep(&mut self, row: RecordView<'_>) -> Result<(), EngineError> {
-        let mut kv = record::of_view(row)?;
-        // The value may be what they are sorted by.
+        let mut kv = record::from_view(row)?;
+        // Sorting by value needs the value until the end.
         if self.request.keys_only && self.request.sort_target() != SortTarget::Value {
             kv.value = Bytes::new();
         }
@@ -145,11 +154,11 @@ impl<'a> Selection<'a> {
         Ok(())
     }
 
-    /// Puts them in order, and drops those that others have pushed behind the limit.
+    /// Sorts the records and truncates them to the limit.
     fn prune(&mut self) {
         if let Some((target, descending)) = self.order {
-            self.kvs.sort_by(|one, two| {
-                let order = compare(target, one, two);
+            self.kvs.sort_by(|left, right| {
+                let order = compare(target, left, right);
                 if descending { order.reverse() } else { order }
             });
         }
@@ -162,8 +171,8 @@ impl<'a> Selection<'a> {
     }
 
     fn finish(mut self, revision: u64) -> Result<RangeResponse, StoreError> {
-        if let Some(fault) = self.fault {
-            return Err(fault);
+        if let Some(error) = self.error {
+            return Err(error);
         }
         self.prune();
         if self.request.keys_only {
@@ -173,7 +182,7 @@ impl<'a> Selection<'a> {
             header: header(revision),
             kvs: self.kvs,
             more: self.more,
-            count: self.known.unwrap_or_else(|| count(self.count)),
+            count: self.known_count.unwrap_or_else(|| count(self.count)),
         })
     }
 }
@@ -182,12 +191,12 @@ fn size(kv: &KeyValue) -> usize {
     size_of::<KeyValue>() + kv.key.len() + kv.value.len()
 }
 
-fn compare(target: SortTarget, one: &KeyValue, two: &KeyValue) -> Ordering {
+fn compare(target: SortTarget, left: &KeyValue, right: &KeyValue) -> Ordering {
     match target {
-        SortTarget::Key => one.key.cmp(&two.key),
-        SortTarget::Version => one.version.cmp(&two.version),
-        SortTarget::Create => one.create_revision.cmp(&two.create_revision),
-        SortTarget::Mod => one.mod_revision.cmp(&two.mod_revision),
-        SortTarget::Value => one.value.cmp(&two.value),
+        SortTarget::Key => left.key.cmp(&right.key),
+        SortTarget::Version => left.version.cmp(&right.version),
+        SortTarget::Create => left.create_revision.cmp(&right.create_revision),
+        SortTarget::Mod => left.mod_revision.cmp(&right.mod_revision),
+        SortTarget::Value => left.value.cmp(&right.value),
     }
 }

@@ -1,4 +1,4 @@
-//! The store: where its parts are, how it is driven, and what there is besides keys.
+//! The [`Store`] type: applies log entries and gives access to leases, alarms, members and auth state.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -9,20 +9,19 @@ use prost::Message as _;
 
 use crate::{
     Auth, StoreError,
-    apply::{MEMBERS_MAX, ROLES_MAX, Run, USERS_MAX},
+    apply::{ApplyBatch, MEMBERS_MAX, ROLES_MAX, USERS_MAX},
     internal::{LeaseRow, MemberAttributes, Settings},
     number::signed,
-    pages::Pages,
+    pages::PageCounts,
     refusal::{COMPACTED, CORRUPT, FUTURE_REVISION},
     rows,
 };
 
-/// The engine's namespace of all keys, and of the small rows beside them.
+/// The engine namespace that holds all keys and auxiliary rows.
 pub(crate) const KEYS: &str = "keys";
-/// The revision of a store in which nothing has happened.
+/// The revision of an empty store.
 pub(crate) const FIRST_REVISION: u64 = 1;
-/// Keys of a lease that are read at once.
-const LEASE_KEYS: usize = 10_000;
+const LEASE_KEYS_PAGE_SIZE: usize = 10_000;
 
 /// ChainFire's replicated state. Clones share it.
 #[derive(Debug, Clone)]
@@ -31,236 +30,208 @@ pub struct Store(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     region: Region,
-    known: Mutex<Known>,
-    pages: Pages,
+    cache: Mutex<Cache>,
+    pages: PageCounts,
 }
 
-/// What need not be read again and again.
+/// Cached auth state and settings.
 #[derive(Debug, Default)]
-struct Known {
-    /// Users and roles as they were read last; whether they still are so, the settings say.
+struct Cache {
+    /// The last loaded users and roles. Checked against the settings before use.
     auth: Arc<Auth>,
-    /// As the last commands have left them; `None`: they have to be read.
+    /// The settings after the last applied batch, or `None` if they must be read from storage.
     settings: Option<Arc<Settings>>,
-    /// Which state both are of, where one replaces another.
+    /// The region's snapshot install count when the cache was filled. An install invalidates the cache.
     installs: u64,
 }
 
 /// A lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lease {
-    /// Its number.
+    /// The lease ID.
     pub id: i64,
-    /// Its whole time to live.
+    /// The granted TTL.
     pub ttl_s: i64,
-    /// Which grant of this number it is of.
+    /// The log index of the grant, which distinguishes reuses of the same ID.
     pub epoch: u64,
-    /// How many keys go with it.
+    /// Number of attached keys.
     pub keys: u64,
-    /// What was left of it when a leader said so last; 0: its whole time.
+    /// The remaining time at the last checkpoint, or 0 for the full TTL.
     pub left_ms: u64,
 }
 
 impl Store {
-    /// The store in a region, empty if that is new.
+    /// Opens the store in a region. A new region yields an empty store.
     ///
     /// # Errors
-    /// When its rows are damaged.
+    /// If the region's rows are corrupt.
     pub fn open(engine: &Engine, region: RegionId) -> Result<Self, EngineError> {
         Ok(Self(Arc::new(Inner {
             region: engine.region(region)?,
-            known: Mutex::default(),
-            pages: Pages::default(),
+            cache: Mutex::default(),
+            pages: PageCounts::default(),
         })))
     }
 
-    /// What it is kept in, for all that any replicated state needs: position, flushes, snapshots, hashes.
+    /// The underlying region, for the applied position, flushes, snapshots and hashes.
     pub fn region(&self) -> &Region {
         &self.0.region
     }
 
-    /// What is left behind pages that were read.
-    pub(crate) fn pages(&self) -> &Pages {
+    /// The count cache for paginated ranges.
+    pub(crate) fn pages(&self) -> &PageCounts {
         &self.0.pages
     }
 
-    /// Applies entries that hold encoded [`Command`](crate::internal::Command)s and moves the position to `applied`, in
-    /// one atomic write. The answers are encoded [`Outcome`](crate::internal::Outcome)s, and empty for entries without
-    /// a command and for those that had been applied before.
+    /// Applies entries that hold encoded [`Command`](crate::internal::Command)s and advances the position to
+    /// `applied`, in one atomic write. Returns an encoded [`Outcome`](crate::internal::Outcome) per entry,
+    /// which is empty if the entry has no command or was already applied.
     ///
     /// # Errors
-    /// When the state cannot be read or written, or a command cannot be decoded: the replica can no longer be trusted.
+    /// If storage fails or a command cannot be decoded. The replica can then no longer be trusted.
     pub fn apply(&self, entries: &[Entry<'_>], applied: Applied) -> Result<Vec<Bytes>, EngineError> {
         let installs = self.region().installs();
-        let mut run = Run::new(self.known(installs).0);
-        let answers = self.region().apply_with(entries, applied, |transaction, index, command| {
-            run.apply(transaction, index, command)
+        let mut batch = ApplyBatch::new(self.cached(installs).0);
+        let outcomes = self.region().apply_with(entries, applied, |transaction, index, command| {
+            batch.apply(transaction, index, command)
         })?;
-        let (auth, settings) = run.end();
-        self.remember(auth, settings, installs);
-        let encoded = answers.into_iter().map(|answer| answer.map(|outcome| outcome.encode_to_vec().into()));
+        let (auth, settings) = batch.finish();
+        self.update_cache(auth, settings, installs);
+        let encoded =
+            outcomes.into_iter().map(|outcome| outcome.map(|outcome| outcome.encode_to_vec().into()));
         Ok(encoded.map(Option::unwrap_or_default).collect())
     }
 
-    /// Whether what the region holds can be a store's: no namespace, or the one of the keys.
+    /// Whether the region is empty or holds only ChainFire's namespace.
     pub fn owns_region(&self) -> bool {
         self.region().namespaces().iter().all(|info| info.name == KEYS)
     }
 
-    /// Calls `listener` after each apply that changed something, and after an installation. It must not block.
+    /// Calls `listener` after each apply that changed something, and after a snapshot install. It must not
+    /// block.
     pub fn set_listener(&self, listener: Box<dyn Fn() + Send + Sync>) {
         self.region().set_listener(Box::new(move |_| listener()));
     }
 
-    /// The revision of the last change; 1: there was none.
+    /// The revision of the last change, or 1 for an empty store.
     pub fn revision(&self) -> i64 {
         signed(self.namespace().map_or(FIRST_REVISION, |info| info.revision))
     }
 
-    /// The revision up to which history is forgotten; 0: nothing is.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The compaction revision, or 0 if nothing has been compacted.
     pub fn compacted(&self) -> Result<i64, StoreError> {
         Ok(self.settings()?.compacted)
     }
 
-    /// Whether what is compacted still takes room, or keys of a lease that has ended are left, so that the leader is to
-    /// propose [`Free`](crate::internal::Free).
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Whether garbage collection is needed: compacted history still occupies space, or a revoked lease still
+    /// has keys. The leader then proposes [`Free`](crate::internal::Free).
     pub fn has_to_free(&self) -> Result<bool, StoreError> {
         let Some(info) = self.namespace() else { return Ok(false) };
-        Ok(signed(info.oldest_left()) < self.compacted()? || !self.rows(rows::leftovers(), 1)?.is_empty())
+        Ok(signed(info.oldest_stored_revision()) < self.compacted()?
+            || !self.rows(rows::leftovers(), 1)?.is_empty())
     }
 
-    /// Whether a lease has ended and keys of it are still there.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Whether a revoked lease still has keys waiting to be deleted.
     pub fn has_leftovers(&self, lease: i64) -> Result<bool, StoreError> {
         let Some(info) = self.namespace() else { return Ok(false) };
         Ok(self.region().aux(info.id, &rows::leftover(lease))?.is_some())
     }
 
-    /// A lease; `None`: there is no such one.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Looks up a lease by ID.
     pub fn lease(&self, id: i64) -> Result<Option<Lease>, StoreError> {
         let Some(info) = self.namespace() else { return Ok(None) };
         let row = self.region().aux(info.id, &rows::lease(id))?;
         Ok(row.map(|row| lease(id, row)).transpose()?)
     }
 
-    /// The leases behind one (`None`: from the first), by number, at most `limit` of them.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns up to `limit` leases in ID order, starting after `after` if given.
     pub fn leases(&self, after: Option<i64>, limit: usize) -> Result<Vec<Lease>, StoreError> {
-        let found = self.rows(rows::leases(after), limit)?.into_iter();
-        Ok(found.map(|(key, row)| lease(rows::lease_id(&key)?, row)).collect::<Result<_, EngineError>>()?)
+        let entries = self.rows(rows::leases(after), limit)?.into_iter();
+        Ok(entries.map(|(key, row)| lease(rows::lease_id(&key)?, row)).collect::<Result<_, EngineError>>()?)
     }
 
-    /// The leases that were granted behind an epoch and still are, in the order of their grants, at most `limit` of them.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// Returns up to `limit` live leases granted after the epoch `after`, in grant order.
     pub fn granted(&self, after: u64, limit: usize) -> Result<Vec<Lease>, StoreError> {
         let mut leases = Vec::new();
         for (_, lease) in self.rows(rows::grants(after), limit)? {
-            // One that has ended meanwhile is left out.
+            // Skip a lease that was revoked during the scan.
             leases.extend(self.lease(rows::lease_id(&lease)?)?);
         }
         Ok(leases)
     }
 
-    /// The keys that go with a lease, in order.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The keys attached to a lease, in order.
     pub fn lease_keys(&self, id: i64) -> Result<Vec<Bytes>, StoreError> {
         let (mut start, end) = rows::lease_keys(id);
         let mut keys = Vec::new();
         loop {
-            let page = self.rows((start, end.clone()), LEASE_KEYS)?;
+            let page = self.rows((start, end.clone()), LEASE_KEYS_PAGE_SIZE)?;
             keys.extend(page.iter().map(|(row, _)| rows::key_of_lease(row)));
-            match page.last().filter(|_| page.len() == LEASE_KEYS) {
+            match page.last().filter(|_| page.len() == LEASE_KEYS_PAGE_SIZE) {
                 Some((last, _)) => start = [&last[..], &[0]].concat(),
                 None => return Ok(keys),
             }
         }
     }
 
-    /// The term of the leader that may end leases.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The latest term begun in the log. Only its leader may expire leases.
     pub fn term(&self) -> Result<u64, StoreError> {
         Ok(self.settings()?.term)
     }
 
-    /// The alarms that are raised.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The active alarms.
     pub fn alarms(&self) -> Result<Vec<AlarmMember>, StoreError> {
         Ok(self.settings()?.alarms.clone())
     }
 
-    /// What nodes say of themselves, by number.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The members' published attributes, in ID order.
     pub fn members(&self) -> Result<Vec<MemberAttributes>, StoreError> {
-        let found = self.rows(rows::members(), MEMBERS_MAX)?.into_iter();
-        Ok(found.map(|(_, row)| rows::decode(Some(row))).collect::<Result<_, EngineError>>()?)
+        let entries = self.rows(rows::members(), MEMBERS_MAX)?.into_iter();
+        Ok(entries.map(|(_, row)| rows::decode(Some(row))).collect::<Result<_, EngineError>>()?)
     }
 
-    /// Users, roles and permissions.
-    ///
-    /// # Errors
-    /// When the state cannot be read.
+    /// The current users, roles and permissions.
     pub fn auth(&self) -> Result<Arc<Auth>, StoreError> {
         loop {
             let installs = self.region().installs();
-            let (known, settings) = (self.known(installs).0, self.settings()?);
-            if known.is_of(&settings) {
-                return Ok(known);
+            let cached_auth = self.cached(installs).0;
+            let settings = self.settings()?;
+            if cached_auth.is_current(&settings) {
+                return Ok(cached_auth);
             }
-            let (users, roles) = (self.rows(rows::users(), USERS_MAX)?, self.rows(rows::roles(), ROLES_MAX)?);
-            // Rows of two moments would be nobody's state.
+            let users = self.rows(rows::users(), USERS_MAX)?;
+            let roles = self.rows(rows::roles(), ROLES_MAX)?;
+            // Retry if the state changed between the reads, because the rows could be inconsistent.
             if self.settings()? == settings && self.region().installs() == installs {
-                let auth = Arc::new(Auth::of_rows(&settings, users, roles)?);
-                self.remember(Arc::clone(&auth), None, installs);
+                let auth = Arc::new(Auth::from_rows(&settings, users, roles)?);
+                self.update_cache(Arc::clone(&auth), None, installs);
                 return Ok(auth);
             }
         }
     }
 
-    /// What is known of users and of the settings, if it is of this state.
-    fn known(&self, installs: u64) -> (Arc<Auth>, Option<Arc<Settings>>) {
-        let known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.installs == installs {
-            (Arc::clone(&known.auth), known.settings.clone())
+    /// The cached auth state and settings, or defaults if a snapshot has been installed since.
+    fn cached(&self, installs: u64) -> (Arc<Auth>, Option<Arc<Settings>>) {
+        let cache = self.0.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.installs == installs {
+            (Arc::clone(&cache.auth), cache.settings.clone())
         } else {
             Default::default()
         }
     }
 
-    /// Keeps what commands have left, or what was read where `settings` is `None`: only who changes the settings knows
-    /// that nobody has changed them since.
-    fn remember(&self, auth: Arc<Auth>, settings: Option<Settings>, installs: u64) {
-        let mut known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.installs != installs {
-            *known = Known { installs, ..Known::default() };
+    /// Updates the cache. Only the apply path passes `settings`, because a reader's copy may already be
+    /// stale.
+    fn update_cache(&self, auth: Arc<Auth>, settings: Option<Settings>, installs: u64) {
+        let mut cache = self.0.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.installs != installs {
+            *cache = Cache { installs, ..Cache::default() };
         }
-        known.auth = auth;
+        cache.auth = auth;
         if let Some(settings) = settings
-            && known.settings.as_deref() != Some(&settings)
+            && cache.settings.as_deref() != Some(&settings)
         {
-            known.settings = Some(Arc::new(settings));
+            cache.settings = Some(Arc::new(settings));
         }
     }
 
@@ -270,20 +241,20 @@ impl Store {
     }
 
     pub(crate) fn settings(&self) -> Result<Arc<Settings>, StoreError> {
-        if let (_, Some(settings)) = self.known(self.region().installs()) {
+        if let (_, Some(settings)) = self.cached(self.region().installs()) {
             return Ok(settings);
         }
         let Some(info) = self.namespace() else { return Ok(Arc::default()) };
         Ok(Arc::new(rows::decode(self.region().aux(info.id, rows::SETTINGS)?)?))
     }
 
-    /// Refuses a revision (0: the present one) that cannot be read; returns up to which one history is forgotten.
-    pub(crate) fn readable(&self, revision: i64) -> Result<i64, StoreError> {
+    /// Rejects a compacted or future revision (0 means the current one). Returns the compaction revision.
+    pub(crate) fn check_readable(&self, revision: i64) -> Result<i64, StoreError> {
         let settings = self.settings()?;
         if is_corrupt(&settings) {
             return Err(CORRUPT.into());
         }
-        if revision > 0 && (revision < settings.compacted || settings.passes_over(revision)) {
+        if revision > 0 && (revision < settings.compacted || settings.is_in_gap(revision)) {
             return Err(COMPACTED.into());
         }
         if revision > self.revision() { Err(FUTURE_REVISION.into()) } else { Ok(settings.compacted) }
@@ -300,7 +271,7 @@ fn lease(id: i64, row: Bytes) -> Result<Lease, EngineError> {
     Ok(Lease { id, ttl_s, epoch, keys, left_ms })
 }
 
-/// Whether replicas were found to differ, so that nothing is answered before somebody has looked.
+/// Whether a `CORRUPT` alarm is active, which blocks reads and writes until an operator clears it.
 pub(crate) fn is_corrupt(settings: &Settings) -> bool {
     settings.alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt)
 }

@@ -13,28 +13,28 @@ use crate::{
     store::{FIRST_REVISION, KEYS},
 };
 
-/// Looks at a record, and says whether to go on.
+/// A callback for each record of a scan. Returns whether to continue.
 pub(crate) type Visitor<'a> = dyn FnMut(RecordView<'_>) -> ControlFlow<()> + 'a;
 
-/// Something whose records can be looked at.
+/// Read access to records.
 pub(crate) trait View {
-    /// A record as it is now, and a revision that it is of.
+    /// Returns a key's current record and the revision at which it was read.
     fn get(&mut self, key: &[u8]) -> Result<(Option<Versioned>, u64), StoreError>;
 
-    /// The last revision, whichever one is read.
+    /// The view's latest revision, even when older ones are read.
     fn revision(&self) -> u64;
 
-    /// Shows the records of a span at one moment; returns the revision that they are of.
-    fn visit(&mut self, span: &Span, look: &mut Visitor<'_>) -> Result<u64, StoreError>;
+    /// Visits the records of a span at a single revision, and returns that revision.
+    fn visit(&mut self, span: &Span, visitor: &mut Visitor<'_>) -> Result<u64, StoreError>;
 }
 
-/// As readers see it.
-pub(crate) struct Present<'a> {
+/// The committed state, as readers see it.
+pub(crate) struct CommittedView<'a> {
     pub(crate) region: &'a Region,
     pub(crate) keys: NamespaceId,
 }
 
-impl View for Present<'_> {
+impl View for CommittedView<'_> {
     fn get(&mut self, key: &[u8]) -> Result<(Option<Versioned>, u64), StoreError> {
         Ok(self.region.get(self.keys, key)?)
     }
@@ -43,20 +43,20 @@ impl View for Present<'_> {
         self.region.namespace(KEYS).map_or(FIRST_REVISION, |info| info.revision)
     }
 
-    fn visit(&mut self, span: &Span, look: &mut Visitor<'_>) -> Result<u64, StoreError> {
-        Ok(self.region.visit(self.keys, span, look)?)
+    fn visit(&mut self, span: &Span, visitor: &mut Visitor<'_>) -> Result<u64, StoreError> {
+        Ok(self.region.visit(self.keys, span, visitor)?)
     }
 }
 
-/// As one command sees it.
-pub(crate) struct Applying<'a, 'b> {
+/// The state as seen by the command being applied.
+pub(crate) struct ApplyView<'a, 'b> {
     pub(crate) transaction: &'a mut Transaction<'b>,
     pub(crate) keys: NamespaceId,
-    /// The revision that the command has begun to write.
+    /// The revision that the command is writing, if any.
     pub(crate) unfinished: Option<u64>,
 }
 
-impl View for Applying<'_, '_> {
+impl View for ApplyView<'_, '_> {
     fn get(&mut self, key: &[u8]) -> Result<(Option<Versioned>, u64), StoreError> {
         Ok((self.transaction.get(self.keys, key)?, self.revision()))
     }
@@ -66,13 +66,13 @@ impl View for Applying<'_, '_> {
         self.unfinished.unwrap_or_else(finished)
     }
 
-    fn visit(&mut self, span: &Span, look: &mut Visitor<'_>) -> Result<u64, StoreError> {
-        let revision = self.transaction.visit(self.keys, span, look)?;
+    fn visit(&mut self, span: &Span, visitor: &mut Visitor<'_>) -> Result<u64, StoreError> {
+        let revision = self.transaction.visit(self.keys, span, visitor)?;
         Ok(self.unfinished.filter(|_| span.revision.is_none()).unwrap_or(revision))
     }
 }
 
-/// The span of a range of keys; `revision` of 0 or below: now.
+/// Converts a key range to an engine span. A `revision` of 0 or less means the current one.
 pub(crate) fn span(range: &KeyRange, revision: i64) -> Span {
     let start = range.start().clone();
     let end = match range {
@@ -83,61 +83,62 @@ pub(crate) fn span(range: &KeyRange, revision: i64) -> Span {
     Span { start, end, revision: (revision > 0).then(|| unsigned(revision)) }
 }
 
-/// Shows the records of a range now, as etcd has them, until `look` wants no more.
+/// Visits a range's current records as etcd key-value pairs, until `visitor` breaks.
 pub(crate) fn records(
     view: &mut impl View,
     range: &KeyRange,
-    mut look: impl FnMut(KeyValue, usize) -> ControlFlow<()>,
+    mut visitor: impl FnMut(KeyValue, usize) -> ControlFlow<()>,
 ) -> Result<(), StoreError> {
     if let KeyRange::One(key) = range {
-        if let Some(found) = view.get(key)?.0 {
-            let _stopped = look(record::of_row(key.clone(), &found.value, found.version)?, found.value.len());
+        if let Some(stored) = view.get(key)?.0 {
+            let _stopped =
+                visitor(record::from_row(key.clone(), &stored.value, stored.version)?, stored.value.len());
         }
         return Ok(());
     }
-    let mut fault: Option<EngineError> = None;
-    view.visit(&span(range, 0), &mut |row| match record::of_view(row) {
-        Ok(kv) => look(kv, row.value.len()),
+    let mut failure: Option<EngineError> = None;
+    view.visit(&span(range, 0), &mut |row| match record::from_view(row) {
+        Ok(kv) => visitor(kv, row.value.len()),
         Err(error) => {
-            fault = Some(error);
+            failure = Some(error);
             ControlFlow::Break(())
         }
     })?;
-    fault.map_or(Ok(()), |error| Err(error.into()))
+    failure.map_or(Ok(()), |error| Err(error.into()))
 }
 
-/// The size of a range, as far as it may be counted.
+/// A size in records and bytes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Extent {
     pub(crate) records: usize,
     pub(crate) bytes: usize,
 }
 
-/// What of a range counts.
+/// Selects which parts of a range are measured.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Counted {
-    /// Records behind so many do not.
+pub(crate) struct CountOptions {
+    /// Only this number of leading records is counted.
     pub(crate) records_max: usize,
-    /// Values do, beside the keys.
+    /// Whether values count in addition to keys.
     pub(crate) values: bool,
 }
 
-/// Counts the records of a range at a revision, and stops behind the largest extent.
+/// Measures a range at a revision. Stops as soon as the size exceeds `limit`.
 pub(crate) fn extent(
     view: &mut impl View,
     range: &KeyRange,
     revision: i64,
-    counted: Counted,
-    most: Extent,
+    options: CountOptions,
+    limit: Extent,
 ) -> Result<Extent, StoreError> {
     let mut extent = Extent::default();
     view.visit(&span(range, revision), &mut |row| {
-        if extent.records == counted.records_max {
+        if extent.records == options.records_max {
             return ControlFlow::Break(());
         }
         extent.records += 1;
-        extent.bytes += row.key.len() + if counted.values { row.value.len() } else { 0 };
-        if extent.records > most.records || extent.bytes > most.bytes {
+        extent.bytes += row.key.len() + if options.values { row.value.len() } else { 0 };
+        if extent.records > limit.records || extent.bytes > limit.bytes {
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
@@ -145,7 +146,7 @@ pub(crate) fn extent(
     Ok(extent)
 }
 
-/// The keys of a range, in the form in which they are asked for.
+/// Builds a key range from a request's fields.
 pub(crate) fn range_of(key: &Bytes, range_end: &Bytes) -> KeyRange {
     KeyRange::new(key.clone(), range_end.clone())
 }

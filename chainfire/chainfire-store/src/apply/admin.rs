@@ -1,11 +1,11 @@
-//! Alarms, and what nodes say of themselves.
+//! Applies alarm and member attribute commands.
 
 use chainfire_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, alarm_request::AlarmAction,
 };
 use prost::Message as _;
 
-use super::{Effect, Work};
+use super::{ApplyContext, ApplyResult};
 use crate::{
     internal::{Caller, MemberAttributes, outcome::Outcome},
     number::header,
@@ -13,34 +13,33 @@ use crate::{
     rows,
 };
 
-/// Nodes at most, those that have left and were not forgotten included.
+/// Maximum number of member records, including those of removed members that have not been deleted.
 pub(crate) const MEMBERS_MAX: usize = 1_000;
-/// Alarms at most.
 const ALARMS_MAX: usize = 2 * MEMBERS_MAX;
-/// What a node says of itself, at most.
+/// Maximum encoded size of a member's attributes.
 const MEMBER_BYTES_MAX: usize = 16 << 10;
 
-impl Work<'_, '_> {
-    /// Nodes raise alarms by themselves; a user who does must be one who may.
-    pub(super) fn alarm(&mut self, caller: &Caller, request: &AlarmRequest) -> Effect {
+impl ApplyContext<'_, '_> {
+    /// Nodes may raise alarms without a user. A user must be an administrator.
+    pub(super) fn alarm(&mut self, caller: &Caller, request: &AlarmRequest) -> ApplyResult {
         if !caller.user.is_empty() {
             self.auth.may_administer(caller)?;
         }
-        let wanted = AlarmMember { member_id: request.member_id, alarm: request.alarm };
+        let alarm = AlarmMember { member_id: request.member_id, alarm: request.alarm };
         let alarms = match request.action() {
-            AlarmAction::Get => self.raised(request.alarm()),
-            AlarmAction::Activate => self.raise(wanted)?,
-            AlarmAction::Deactivate => self.lower(wanted),
+            AlarmAction::Get => self.active_alarms(request.alarm()),
+            AlarmAction::Activate => self.activate_alarm(alarm)?,
+            AlarmAction::Deactivate => self.deactivate_alarm(alarm),
         };
         Ok(Outcome::Alarm(AlarmResponse { header: header(self.revision()), alarms }))
     }
 
-    fn raised(&self, kind: AlarmType) -> Vec<AlarmMember> {
+    fn active_alarms(&self, kind: AlarmType) -> Vec<AlarmMember> {
         let alarms = self.settings.alarms.iter().copied();
         alarms.filter(|alarm| kind == AlarmType::None || alarm.alarm() == kind).collect()
     }
 
-    fn raise(&mut self, alarm: AlarmMember) -> Result<Vec<AlarmMember>, crate::StoreError> {
+    fn activate_alarm(&mut self, alarm: AlarmMember) -> Result<Vec<AlarmMember>, crate::StoreError> {
         if !self.settings.alarms.contains(&alarm) {
             if self.settings.alarms.len() >= ALARMS_MAX {
                 return Err(TOO_MANY_REQUESTS.into());
@@ -51,17 +50,17 @@ impl Work<'_, '_> {
         Ok(vec![alarm])
     }
 
-    fn lower(&mut self, alarm: AlarmMember) -> Vec<AlarmMember> {
-        let before = self.settings.alarms.len();
-        self.settings.alarms.retain(|raised| *raised != alarm);
-        if self.settings.alarms.len() == before {
+    fn deactivate_alarm(&mut self, alarm: AlarmMember) -> Vec<AlarmMember> {
+        let old_len = self.settings.alarms.len();
+        self.settings.alarms.retain(|active| *active != alarm);
+        if self.settings.alarms.len() == old_len {
             return Vec::new();
         }
         self.save_settings();
         vec![alarm]
     }
 
-    pub(super) fn member(&mut self, member: &MemberAttributes) -> Effect {
+    pub(super) fn member(&mut self, member: &MemberAttributes) -> ApplyResult {
         let row = rows::member(member.id);
         let encoded = member.encode_to_vec();
         if encoded.len() > MEMBER_BYTES_MAX {
@@ -77,8 +76,8 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    /// Its alarms go with it: nobody else would lower them.
-    pub(super) fn forget_member(&mut self, id: u64) -> Effect {
+    /// Also clears the member's alarms, which would otherwise stay active forever.
+    pub(super) fn forget_member(&mut self, id: u64) -> ApplyResult {
         self.transaction.delete_aux(self.keys, &rows::member(id));
         self.settings.alarms.retain(|alarm| alarm.member_id != id);
         self.save_settings();

@@ -5,14 +5,14 @@ use chainfire_proto::{
     etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest, request_op::Request as Op},
 };
 
-use super::Work;
+use super::ApplyContext;
 use crate::{Auth, StoreError, internal::Caller, view::range_of};
 
-impl Work<'_, '_> {
+impl ApplyContext<'_, '_> {
     pub(super) fn may_put(&self, caller: &Caller, put: &PutRequest) -> Result<(), StoreError> {
         let range = KeyRange::One(put.key.clone());
         self.auth.may_write(caller, &range)?;
-        // Who keeps a value is not told it.
+        // `ignore_value` does not reveal the value, so since format 2 it needs no read permission.
         if put.prev_kv || (put.ignore_value && self.transaction.format() < 2) {
             self.auth.may_read(caller, &range)?;
         }
@@ -28,9 +28,9 @@ impl Work<'_, '_> {
         Ok(())
     }
 
-    /// Also of what is not done this time: whether it is done tells something as well.
+    /// Checks both branches, because the branch taken also reveals information.
     pub(super) fn may_txn(&self, caller: &Caller, txn: &TxnRequest) -> Result<(), StoreError> {
-        if self.auth.may_everything(caller)? {
+        if self.auth.has_full_access(caller)? {
             return Ok(());
         }
         may_compare(self.auth, caller, txn)?;
@@ -46,7 +46,7 @@ impl Work<'_, '_> {
     }
 }
 
-/// Compares read what they compare.
+/// A compare requires read permission on its range.
 fn may_compare(auth: &Auth, caller: &Caller, txn: &TxnRequest) -> Result<(), StoreError> {
     let ranges = txn.compare.iter().map(|compare| range_of(&compare.key, &compare.range_end));
     ranges.into_iter().try_for_each(|range| Ok(auth.may_read(caller, &range)?))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chainfire_proto::{authpb::Permission, etcdserverpb::AuthRoleRevokePermissionRequest};
 use prost::Message as _;
 
-use super::{Effect, Work, users::NAME_BYTES_MAX};
+use super::{ApplyContext, ApplyResult, users::NAME_BYTES_MAX};
 use crate::{
     StoreError,
     auth::ROOT,
@@ -18,13 +18,12 @@ use crate::{
     view::range_of,
 };
 
-/// Roles at most.
 pub(crate) const ROLES_MAX: usize = 10_000;
-/// Ranges of one role at most.
+/// Maximum number of permissions per role.
 const PERMISSIONS_MAX: usize = 1_000;
 
-impl Work<'_, '_> {
-    pub(super) fn add_role(&mut self, name: String) -> Effect {
+impl ApplyContext<'_, '_> {
+    pub(super) fn add_role(&mut self, name: String) -> ApplyResult {
         if name.is_empty() {
             return Err(ROLE_EMPTY.into());
         }
@@ -42,7 +41,7 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    pub(super) fn delete_role(&mut self, name: &str) -> Effect {
+    pub(super) fn delete_role(&mut self, name: &str) -> ApplyResult {
         if self.auth.enabled && name == ROOT {
             return Err(INVALID_AUTH_MANAGEMENT.into());
         }
@@ -58,32 +57,33 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    pub(super) fn grant_permission(&mut self, name: &str, permission: Option<Permission>) -> Effect {
+    pub(super) fn grant_permission(&mut self, name: &str, permission: Option<Permission>) -> ApplyResult {
         let permission = permission.ok_or(PERMISSION_NOT_GIVEN)?;
         let range = range_of(&permission.key, &permission.range_end);
         if permission.key.is_empty() || range.is_empty() {
             return Err(INVALID_AUTH_MANAGEMENT.into());
         }
         let mut role = self.role(name)?;
-        let place = |other: &Permission| {
+        let compare = |other: &Permission| {
             (&other.key, &other.range_end).cmp(&(&permission.key, &permission.range_end))
         };
-        match role.permissions.binary_search_by(place) {
-            Ok(at) if role.permissions[at] == permission => return Ok(self.done()),
-            Ok(at) => role.permissions[at] = permission,
+        match role.permissions.binary_search_by(compare) {
+            Ok(index) if role.permissions[index] == permission => return Ok(self.done()),
+            Ok(index) => role.permissions[index] = permission,
             Err(_) if role.permissions.len() >= PERMISSIONS_MAX => return Err(TOO_MANY_REQUESTS.into()),
-            Err(at) => role.permissions.insert(at, permission),
+            Err(index) => role.permissions.insert(index, permission),
         }
         self.put_role(name, role);
         self.auth_changed();
         Ok(self.done())
     }
 
-    pub(super) fn revoke_permission(&mut self, revoke: &AuthRoleRevokePermissionRequest) -> Effect {
+    pub(super) fn revoke_permission(&mut self, revoke: &AuthRoleRevokePermissionRequest) -> ApplyResult {
         let mut role = self.role(&revoke.role)?;
-        let before = role.permissions.len();
-        role.permissions.retain(|own| (&own.key, &own.range_end) != (&revoke.key, &revoke.range_end));
-        if role.permissions.len() == before {
+        let old_len = role.permissions.len();
+        role.permissions
+            .retain(|granted| (&granted.key, &granted.range_end) != (&revoke.key, &revoke.range_end));
+        if role.permissions.len() == old_len {
             return Err(PERMISSION_NOT_GRANTED.into());
         }
         self.put_role(&revoke.role, role);

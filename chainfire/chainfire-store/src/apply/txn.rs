@@ -1,4 +1,4 @@
-//! Transactions: looked through before anything is done, then done at one revision.
+//! Applies transactions: validates every operation first, then executes them all at one revision.
 
 use chainfire_proto::{
     KeyRange,
@@ -9,7 +9,7 @@ use chainfire_proto::{
 };
 use flaredb_engine::Revision;
 
-use super::{Effect, Work, keys::MOST};
+use super::{ApplyContext, ApplyResult, keys::COMMAND_LIMIT};
 use crate::{
     StoreError,
     check::{TXN_OPS_MAX, check_txn},
@@ -18,11 +18,11 @@ use crate::{
     pages::is_page,
     path,
     refusal::{KEY_NOT_FOUND, NO_SPACE, REQUEST_TOO_LARGE},
-    view::{self, Counted, Extent},
+    view::{self, CountOptions, Extent},
 };
 
-impl Work<'_, '_> {
-    pub(super) fn txn(&mut self, caller: &Caller, txn: &TxnRequest) -> Effect {
+impl ApplyContext<'_, '_> {
+    pub(super) fn txn(&mut self, caller: &Caller, txn: &TxnRequest) -> ApplyResult {
         check_txn(txn, TXN_OPS_MAX)?;
         self.may_txn(caller, txn)?;
         if self.has_no_space() && has_put(txn) {
@@ -30,32 +30,34 @@ impl Work<'_, '_> {
         }
         let mut path = path::find(&mut self.view(None), txn)?;
         let ops = path::ops(txn, &path);
-        self.can_do(&ops)?;
-        self.may_write(&ops, txn)?;
-        let mut revision = self.begin()?;
-        let response = path::follow(txn, &mut path, &mut |op| self.perform(&mut revision, op))?;
+        self.validate_ops(&ops)?;
+        self.check_txn_gates(&ops, txn)?;
+        let mut revision = self.begin_revision()?;
+        let response = path::execute(txn, &mut path, &mut |op| self.perform(&mut revision, op))?;
         self.transaction.finish(&revision);
         Ok(Outcome::Txn(TxnResponse { header: header(self.revision()), ..response }))
     }
 
-    /// Refuses operations one of which would be refused.
-    fn can_do(&mut self, ops: &[&Op]) -> Result<(), StoreError> {
-        let mut rest = MOST;
-        // The first format counted also what nobody is told.
+    /// Fails if any of the operations would be rejected.
+    fn validate_ops(&mut self, ops: &[&Op]) -> Result<(), StoreError> {
+        let mut budget = COMMAND_LIMIT;
+        // Format 1 also counted data that is not in the response.
         let counts_all = self.transaction.format() < 2;
         for op in ops {
             match op {
                 Op::RequestRange(range) => {
-                    self.readable(range.revision)?;
-                    let counted = if counts_all { Counted::ALL } else { Counted::of(range) };
-                    self.fits(&mut rest, range, counted)?;
+                    self.check_readable(range.revision)?;
+                    let counted =
+                        if counts_all { CountOptions::ALL } else { CountOptions::for_request(range) };
+                    self.charge_budget(&mut budget, range, counted)?;
                 }
-                Op::RequestPut(put) => self.can_put(put, ops.len())?,
+                Op::RequestPut(put) => self.validate_put(put, ops.len())?,
                 Op::RequestDeleteRange(delete) => {
-                    let (key, range_end) = (delete.key.clone(), delete.range_end.clone());
-                    let counted = Counted { values: counts_all || delete.prev_kv, ..Counted::ALL };
-                    self.fits(
-                        &mut rest,
+                    let key = delete.key.clone();
+                    let range_end = delete.range_end.clone();
+                    let counted = CountOptions { values: counts_all || delete.prev_kv, ..CountOptions::ALL };
+                    self.charge_budget(
+                        &mut budget,
                         &RangeRequest { key, range_end, ..RangeRequest::default() },
                         counted,
                     )?;
@@ -66,27 +68,32 @@ impl Work<'_, '_> {
         Ok(())
     }
 
-    /// Refuses to write behind a gate that the transaction does not compare.
-    fn may_write(&self, ops: &[&Op], txn: &TxnRequest) -> Result<(), StoreError> {
+    /// Rejects writes under a gate that the transaction does not compare.
+    fn check_txn_gates(&self, ops: &[&Op], txn: &TxnRequest) -> Result<(), StoreError> {
         ops.iter().try_for_each(|op| match op {
-            Op::RequestPut(put) => self.may_pass(&KeyRange::One(put.key.clone()), &txn.compare),
+            Op::RequestPut(put) => self.check_gates(&KeyRange::One(put.key.clone()), &txn.compare),
             Op::RequestDeleteRange(delete) => {
-                self.may_pass(&view::range_of(&delete.key, &delete.range_end), &txn.compare)
+                self.check_gates(&view::range_of(&delete.key, &delete.range_end), &txn.compare)
             }
             Op::RequestRange(_) | Op::RequestTxn(_) => Ok(()),
         })
     }
 
-    /// Takes what a range may hold from what there is room for. One record always has room.
-    fn fits(&mut self, rest: &mut Extent, range: &RangeRequest, counted: Counted) -> Result<(), StoreError> {
+    /// Subtracts a range's size from the remaining budget. Single keys and counts are free.
+    fn charge_budget(
+        &mut self,
+        budget: &mut Extent,
+        range: &RangeRequest,
+        counted: CountOptions,
+    ) -> Result<(), StoreError> {
         if range.range_end.is_empty() || range.count_only {
             return Ok(());
         }
         let keys = view::range_of(&range.key, &range.range_end);
-        let extent = view::extent(&mut self.view(None), &keys, range.revision, counted, *rest)?;
-        let records = rest.records.checked_sub(extent.records).ok_or(REQUEST_TOO_LARGE)?;
-        let bytes = rest.bytes.checked_sub(extent.bytes).ok_or(REQUEST_TOO_LARGE)?;
-        *rest = Extent { records, bytes };
+        let extent = view::extent(&mut self.view(None), &keys, range.revision, counted, *budget)?;
+        let records = budget.records.checked_sub(extent.records).ok_or(REQUEST_TOO_LARGE)?;
+        let bytes = budget.bytes.checked_sub(extent.bytes).ok_or(REQUEST_TOO_LARGE)?;
+        *budget = Extent { records, bytes };
         Ok(())
     }
 
@@ -102,14 +109,14 @@ impl Work<'_, '_> {
     }
 }
 
-impl Counted {
+impl CountOptions {
     const ALL: Self = Self { records_max: usize::MAX, values: true };
 
-    /// What of a range is in its answer.
-    fn of(range: &RangeRequest) -> Self {
+    /// The parts of a range that its response includes.
+    fn for_request(range: &RangeRequest) -> Self {
         let limit = usize::try_from(range.limit).unwrap_or(usize::MAX);
         let records_max = if is_page(range) { limit } else { usize::MAX };
-        // What they are sorted by is read in any case.
+        // Sorting by value reads the values even with `keys_only`.
         Self { records_max, values: !range.keys_only || range.sort_target() == SortTarget::Value }
     }
 }

@@ -1,4 +1,4 @@
-//! Users, and whether anybody is asked who they are (etcd's auth store).
+//! Applies user commands, and enables or disables authentication (etcd's auth store).
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{AuthUserAddRequest, AuthUserChangePasswordRequest};
 use prost::Message as _;
 
-use super::{Effect, Work};
+use super::{ApplyContext, ApplyResult};
 use crate::{
     StoreError,
     auth::ROOT,
@@ -18,23 +18,22 @@ use crate::{
     rows,
 };
 
-/// Users at most.
 pub(crate) const USERS_MAX: usize = 10_000;
-/// The name of a user or role, at most.
+/// Maximum length of a user or role name.
 pub(super) const NAME_BYTES_MAX: usize = 1_024;
-/// A hash of bcrypt has 60.
+/// A bcrypt hash is 60 bytes long.
 const PASSWORD_HASH_BYTES_MAX: usize = 256;
-/// Roles of one user at most.
+/// Maximum number of roles per user.
 const USER_ROLES_MAX: usize = 1_000;
-/// The key of tokens and the one before.
+/// The current token signing key and the previous one.
 const TOKEN_KEYS_MAX: usize = 2;
 const TOKEN_KEY_BYTES_MAX: usize = 64;
 
-impl Work<'_, '_> {
-    pub(super) fn change_auth(&mut self, caller: &Caller, request: Request) -> Effect {
-        // The key of tokens is the nodes' own affair.
+impl ApplyContext<'_, '_> {
+    pub(super) fn change_auth(&mut self, caller: &Caller, request: Request) -> ApplyResult {
+        // Only nodes propose signing keys, so there is no caller to check.
         if let Request::TokenKey(key) = request {
-            return self.token_key(key.token_key);
+            return self.rotate_token_key(key.token_key);
         }
         self.auth.may_administer(caller)?;
         match request {
@@ -53,7 +52,7 @@ impl Work<'_, '_> {
         }
     }
 
-    fn enable(&mut self, token_key: Bytes) -> Effect {
+    fn enable(&mut self, token_key: Bytes) -> ApplyResult {
         if self.auth.enabled {
             return Ok(self.done());
         }
@@ -62,10 +61,10 @@ impl Work<'_, '_> {
             return Err(ROOT_ROLE_MISSING.into());
         }
         self.settings.auth_enabled = true;
-        self.token_key(token_key)
+        self.rotate_token_key(token_key)
     }
 
-    fn disable(&mut self) -> Effect {
+    fn disable(&mut self) -> ApplyResult {
         if self.auth.enabled {
             self.settings.auth_enabled = false;
             self.auth_changed();
@@ -73,17 +72,17 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    fn token_key(&mut self, key: Bytes) -> Effect {
+    fn rotate_token_key(&mut self, key: Bytes) -> ApplyResult {
         if key.len() > TOKEN_KEY_BYTES_MAX {
             return Err(REQUEST_TOO_LARGE.into());
         }
         self.settings.token_keys.insert(0, key);
         self.settings.token_keys.truncate(TOKEN_KEYS_MAX);
-        self.settings_of_auth_changed();
+        self.save_auth_settings();
         Ok(self.done())
     }
 
-    fn add_user(&mut self, user: AuthUserAddRequest) -> Effect {
+    fn add_user(&mut self, user: AuthUserAddRequest) -> ApplyResult {
         if user.name.is_empty() {
             return Err(USER_EMPTY.into());
         }
@@ -103,7 +102,7 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    fn delete_user(&mut self, name: &str) -> Effect {
+    fn delete_user(&mut self, name: &str) -> ApplyResult {
         if self.auth.enabled && name == ROOT {
             return Err(INVALID_AUTH_MANAGEMENT.into());
         }
@@ -114,7 +113,7 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    fn change_password(&mut self, change: AuthUserChangePasswordRequest) -> Effect {
+    fn change_password(&mut self, change: AuthUserChangePasswordRequest) -> ApplyResult {
         let user = self.user(&change.name)?;
         if change.hashed_password.len() > PASSWORD_HASH_BYTES_MAX {
             return Err(REQUEST_TOO_LARGE.into());
@@ -125,30 +124,30 @@ impl Work<'_, '_> {
         Ok(self.done())
     }
 
-    fn grant_role(&mut self, name: &str, role: String) -> Effect {
+    fn grant_role(&mut self, name: &str, role: String) -> ApplyResult {
         let mut user = self.user(name)?;
-        // The role that may do everything need not be there.
+        // The root role can be granted without being created.
         if role != ROOT && !self.auth.roles.contains_key(&role) {
             return Err(ROLE_NOT_FOUND.into());
         }
-        if let Err(place) = user.roles.binary_search(&role) {
+        if let Err(index) = user.roles.binary_search(&role) {
             if user.roles.len() >= USER_ROLES_MAX {
                 return Err(TOO_MANY_REQUESTS.into());
             }
-            user.roles.insert(place, role);
+            user.roles.insert(index, role);
             self.put_user(name, user);
             self.auth_changed();
         }
         Ok(self.done())
     }
 
-    fn revoke_role(&mut self, name: &str, role: &str) -> Effect {
+    fn revoke_role(&mut self, name: &str, role: &str) -> ApplyResult {
         if self.auth.enabled && name == ROOT && role == ROOT {
             return Err(INVALID_AUTH_MANAGEMENT.into());
         }
         let mut user = self.user(name)?;
-        let place = user.roles.iter().position(|own| own == role).ok_or(ROLE_NOT_GRANTED)?;
-        user.roles.remove(place);
+        let index = user.roles.iter().position(|granted| granted == role).ok_or(ROLE_NOT_GRANTED)?;
+        user.roles.remove(index);
         self.put_user(name, user);
         self.auth_changed();
         Ok(self.done())
@@ -163,14 +162,14 @@ impl Work<'_, '_> {
         Arc::make_mut(self.auth).users.insert(name.to_owned(), row);
     }
 
-    /// What was found out of a user before this counts no more.
+    /// Increments the auth revision, which invalidates callers authenticated at an earlier one.
     pub(super) fn auth_changed(&mut self) {
-        // The first change makes it 2: nobody has found out anything at 0.
+        // The first change sets it to 2. No caller is ever authenticated at revision 0.
         self.settings.auth_revision = self.settings.auth_revision.max(1) + 1;
-        self.settings_of_auth_changed();
+        self.save_auth_settings();
     }
 
-    fn settings_of_auth_changed(&mut self) {
+    fn save_auth_settings(&mut self) {
         let auth = Arc::make_mut(self.auth);
         auth.enabled = self.settings.auth_enabled;
         auth.revision = self.settings.auth_revision;

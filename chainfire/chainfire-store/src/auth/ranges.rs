@@ -5,30 +5,30 @@ use std::ops::Bound;
 use bytes::Bytes;
 use chainfire_proto::KeyRange;
 
-/// Whether every key of `wanted` is in one of these, which may be one's beginning and another's end.
-pub(super) fn cover(mut granted: Vec<KeyRange>, wanted: &KeyRange) -> bool {
-    if wanted.is_empty() {
+/// Whether the union of `granted` contains every key of `requested`.
+pub(super) fn cover(mut granted: Vec<KeyRange>, requested: &KeyRange) -> bool {
+    if requested.is_empty() {
         return true;
     }
-    granted.sort_by(|one, two| one.start().cmp(two.start()));
-    let mut reached = wanted.start().clone();
+    granted.sort_by(|left, right| left.start().cmp(right.start()));
+    let mut covered_until = requested.start().clone();
     for range in granted {
-        if *range.start() > reached {
+        if *range.start() > covered_until {
             return false;
         }
         match end(&range) {
             None => return true,
-            Some(end) if end > reached => reached = end,
+            Some(end) if end > covered_until => covered_until = end,
             Some(_) => {}
         }
-        if end(wanted).is_some_and(|end| reached >= end) {
+        if end(requested).is_some_and(|end| covered_until >= end) {
             return true;
         }
     }
     false
 }
 
-/// The first key behind a range; `None`: there is none.
+/// A range's exclusive end, or `None` if it is unbounded.
 fn end(range: &KeyRange) -> Option<Bytes> {
     match range.end() {
         Bound::Included(key) => Some([key, &[0][..]].concat().into()),
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_cover_what_lies_across_both() {
+    fn adjacent_ranges_cover_range_spanning_both() {
         let granted =
             vec![KeyRange::Between("c".into(), "e".into()), KeyRange::Between("a".into(), "c".into())];
         assert!(cover(granted.clone(), &KeyRange::Between("b".into(), "d".into())));
@@ -62,18 +62,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_covered_is_in_one_of_the_ranges(
+        fn cover_agrees_with_per_range_checks(
             granted in prop::collection::vec(range(), 0..4),
-            wanted in range(),
+            requested in range(),
             key in key(),
         ) {
-            let any = granted.iter().any(|range| range.contains(&key));
-            if cover(granted.clone(), &wanted) {
-                prop_assert!(!wanted.contains(&key) || any);
-            } else if let KeyRange::One(one) = &wanted {
+            let is_granted = granted.iter().any(|range| range.contains(&key));
+            if cover(granted.clone(), &requested) {
+                prop_assert!(!requested.contains(&key) || is_granted);
+            } else if let KeyRange::One(one) = &requested {
                 prop_assert!(!granted.iter().any(|range| range.contains(one)));
             } else {
-                prop_assert!(!granted.iter().any(|range| range.covers(&wanted)));
+                prop_assert!(!granted.iter().any(|range| range.covers(&requested)));
             }
         }
     }

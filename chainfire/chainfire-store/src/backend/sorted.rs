@@ -1,5 +1,5 @@
-//! Rows in the order of revisions, however many there are: what does not fit into a bounded piece of memory is sorted
-//! piece by piece into a file without a name, and merged from there.
+//! An external merge sort of rows by revision. Rows that exceed the memory limit are spilled as sorted runs
+//! to an anonymous temporary file, and merged from there.
 
 use std::{
     cmp::Reverse,
@@ -10,23 +10,23 @@ use std::{
     path::PathBuf,
 };
 
-/// What is in memory at once, and what all readers of the file have together.
+/// Memory limit for buffered rows, and for all merge readers together.
 const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// What one reader has at least.
+/// Minimum buffer size of a merge reader.
 const READER_BYTES_MIN: usize = 4 << 10;
-/// Revision and length.
+/// Size of a spilled row's header: its revision and length.
 const HEADER_BYTES: usize = 12;
 
-/// Where rows are put that do not fit into memory.
+/// Disk space for rows that do not fit in memory.
 #[derive(Debug, Clone)]
 pub struct Scratch {
-    /// The folder.
+    /// The directory for the temporary file.
     pub folder: PathBuf,
-    /// As much room as may be used there.
+    /// Maximum size of the temporary file.
     pub bytes_max: u64,
 }
 
-/// Takes rows in any order.
+/// Collects unsorted rows.
 #[derive(Debug)]
 pub(super) struct Sorter {
     scratch: Scratch,
@@ -34,17 +34,17 @@ pub(super) struct Sorter {
     rows: Vec<(u64, Vec<u8>)>,
     bytes: usize,
     file: Option<File>,
-    /// Where the sorted pieces of the file end.
-    ends: Vec<u64>,
+    /// The end offset of each sorted run in the file.
+    run_ends: Vec<u64>,
 }
 
 impl Sorter {
     pub(super) fn new(scratch: Scratch) -> Self {
-        Self::within(scratch, MEMORY_BYTES_MAX)
+        Self::with_memory_limit(scratch, MEMORY_BYTES_MAX)
     }
 
-    fn within(scratch: Scratch, memory_bytes_max: usize) -> Self {
-        Self { scratch, memory_bytes_max, rows: Vec::new(), bytes: 0, file: None, ends: Vec::new() }
+    fn with_memory_limit(scratch: Scratch, memory_bytes_max: usize) -> Self {
+        Self { scratch, memory_bytes_max, rows: Vec::new(), bytes: 0, file: None, run_ends: Vec::new() }
     }
 
     pub(super) fn push(&mut self, revision: u64, row: Vec<u8>) -> io::Result<()> {
@@ -54,10 +54,10 @@ impl Sorter {
     }
 
     fn spill(&mut self) -> io::Result<()> {
-        let end = self.ends.last().copied().unwrap_or_default() + length(self.bytes);
+        let end = self.run_ends.last().copied().unwrap_or_default() + length(self.bytes);
         if end > self.scratch.bytes_max {
-            let words = "not enough disk space for sorting; free some, or save from another node";
-            return Err(io::Error::new(io::ErrorKind::StorageFull, words));
+            let message = "not enough disk space for sorting; free some, or save from another node";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         }
         self.rows.sort_by_key(|(revision, _)| *revision);
         let file = match &mut self.file {
@@ -72,7 +72,7 @@ impl Sorter {
         }
         out.flush()?;
         self.bytes = 0;
-        self.ends.push(end);
+        self.run_ends.push(end);
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Sorter {
             self.spill()?;
         }
         self.rows.sort_by_key(|(revision, _)| *revision);
-        Ok(Sorted { rows: self.rows, file: self.file, ends: self.ends })
+        Ok(Sorted { rows: self.rows, file: self.file, run_ends: self.run_ends })
     }
 }
 
@@ -89,77 +89,77 @@ fn length(bytes: usize) -> u64 {
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-/// Rows by revision; those of one revision in the order in which they came.
+/// Rows sorted by revision. The sort is stable.
 #[derive(Debug)]
 pub(super) struct Sorted {
-    /// All of them, if there is no file.
+    /// All rows, if none were spilled.
     rows: Vec<(u64, Vec<u8>)>,
     file: Option<File>,
-    ends: Vec<u64>,
+    run_ends: Vec<u64>,
 }
 
 impl Sorted {
-    /// Shows all rows.
+    /// Calls `visitor` for each row in order.
     pub(super) fn visit<E: From<io::Error>>(
         &self,
-        mut look: impl FnMut(u64, &[u8]) -> Result<(), E>,
+        mut visitor: impl FnMut(u64, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let Some(file) = &self.file else {
-            return self.rows.iter().try_for_each(|(revision, row)| look(*revision, row));
+            return self.rows.iter().try_for_each(|(revision, row)| visitor(*revision, row));
         };
-        let mut pieces = self.pieces(file);
-        let mut next = BinaryHeap::new();
-        for (number, piece) in pieces.iter_mut().enumerate() {
-            next.extend(revision_of(piece)?.map(|revision| Reverse((revision, number))));
+        let mut runs = self.run_readers(file);
+        let mut heap = BinaryHeap::new();
+        for (index, run) in runs.iter_mut().enumerate() {
+            heap.extend(read_revision(run)?.map(|revision| Reverse((revision, index))));
         }
         let mut row = Vec::new();
-        while let Some(Reverse((revision, number))) = next.pop() {
-            read_row(&mut pieces[number], &mut row)?;
-            look(revision, &row)?;
-            next.extend(revision_of(&mut pieces[number])?.map(|revision| Reverse((revision, number))));
+        while let Some(Reverse((revision, index))) = heap.pop() {
+            read_row(&mut runs[index], &mut row)?;
+            visitor(revision, &row)?;
+            heap.extend(read_revision(&mut runs[index])?.map(|revision| Reverse((revision, index))));
         }
         Ok(())
     }
 
-    fn pieces<'a>(&self, file: &'a File) -> Vec<BufReader<Piece<'a>>> {
-        let bytes = (MEMORY_BYTES_MAX / self.ends.len().max(1)).max(READER_BYTES_MIN);
-        let starts = std::iter::once(0).chain(self.ends.iter().copied());
-        let pieces = starts.zip(&self.ends).map(|(at, end)| Piece { file, at, end: *end });
-        pieces.map(|piece| BufReader::with_capacity(bytes.min(1 << 20), piece)).collect()
+    fn run_readers<'a>(&self, file: &'a File) -> Vec<BufReader<RunReader<'a>>> {
+        let bytes = (MEMORY_BYTES_MAX / self.run_ends.len().max(1)).max(READER_BYTES_MIN);
+        let starts = std::iter::once(0).chain(self.run_ends.iter().copied());
+        let runs = starts.zip(&self.run_ends).map(|(offset, end)| RunReader { file, offset, end: *end });
+        runs.map(|run| BufReader::with_capacity(bytes.min(1 << 20), run)).collect()
     }
 }
 
-/// A part of a file that others read as well.
-struct Piece<'a> {
+/// Reads one sorted run with positional reads, because the file is shared.
+struct RunReader<'a> {
     file: &'a File,
-    at: u64,
+    offset: u64,
     end: u64,
 }
 
-impl Read for Piece<'_> {
+impl Read for RunReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let left = usize::try_from(self.end - self.at).unwrap_or(usize::MAX).min(buffer.len());
-        let read = self.file.read_at(&mut buffer[..left], self.at)?;
-        self.at += length(read);
-        Ok(read)
+        let remaining = usize::try_from(self.end - self.offset).unwrap_or(usize::MAX).min(buffer.len());
+        let bytes_read = self.file.read_at(&mut buffer[..remaining], self.offset)?;
+        self.offset += length(bytes_read);
+        Ok(bytes_read)
     }
 }
 
-/// The revision of a piece's next row; `None`: there is none.
-fn revision_of(piece: &mut BufReader<Piece<'_>>) -> io::Result<Option<u64>> {
-    if piece.buffer().is_empty() && piece.get_ref().at == piece.get_ref().end {
+/// Reads the revision of a run's next row. Returns `None` at the end of the run.
+fn read_revision(run: &mut BufReader<RunReader<'_>>) -> io::Result<Option<u64>> {
+    if run.buffer().is_empty() && run.get_ref().offset == run.get_ref().end {
         return Ok(None);
     }
     let mut revision = [0; 8];
-    piece.read_exact(&mut revision)?;
+    run.read_exact(&mut revision)?;
     Ok(Some(u64::from_be_bytes(revision)))
 }
 
-fn read_row(piece: &mut BufReader<Piece<'_>>, row: &mut Vec<u8>) -> io::Result<()> {
+fn read_row(run: &mut BufReader<RunReader<'_>>, row: &mut Vec<u8>) -> io::Result<()> {
     let mut length = [0; 4];
-    piece.read_exact(&mut length)?;
+    run.read_exact(&mut length)?;
     row.resize(usize::try_from(u32::from_be_bytes(length)).map_err(io::Error::other)?, 0);
-    piece.read_exact(row)
+    run.read_exact(row)
 }
 
 #[cfg(test)]
@@ -174,29 +174,29 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rows_come_by_revision_wherever_they_were(
+        fn sort_is_stable_for_any_memory_limit(
             rows in proptest::collection::vec((0_u64..20, proptest::collection::vec(any::<u8>(), 0..30)), 0..60),
             memory in 1_usize..1_000,
         ) {
-            let mut sorter = Sorter::within(scratch(u64::MAX), memory);
+            let mut sorter = Sorter::with_memory_limit(scratch(u64::MAX), memory);
             for (revision, row) in rows.clone() {
                 sorter.push(revision, row).unwrap();
             }
             let sorted = sorter.finish().unwrap();
-            let mut wanted = rows;
-            wanted.sort_by_key(|(revision, _)| *revision);
+            let mut expected = rows;
+            expected.sort_by_key(|(revision, _)| *revision);
             for _pass in 0..2 {
-                let mut found = Vec::new();
-                sorted.visit(|revision, row| { found.push((revision, row.to_vec())); io::Result::Ok(()) }).unwrap();
-                prop_assert_eq!(&found, &wanted);
+                let mut actual = Vec::new();
+                sorted.visit(|revision, row| { actual.push((revision, row.to_vec())); io::Result::Ok(()) }).unwrap();
+                prop_assert_eq!(&actual, &expected);
             }
         }
     }
 
     #[test]
-    fn no_more_room_is_taken_on_the_disk_than_was_given() {
-        let mut sorter = Sorter::within(scratch(100), 50);
-        let full = (0..10).find_map(|revision| sorter.push(revision, vec![7; 30]).err());
-        assert_eq!(full.unwrap().kind(), io::ErrorKind::StorageFull);
+    fn spill_respects_scratch_limit() {
+        let mut sorter = Sorter::with_memory_limit(scratch(100), 50);
+        let error = (0..10).find_map(|revision| sorter.push(revision, vec![7; 30]).err());
+        assert_eq!(error.unwrap().kind(), io::ErrorKind::StorageFull);
     }
 }

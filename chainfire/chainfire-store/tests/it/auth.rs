@@ -23,16 +23,17 @@ pub(crate) fn add_user(driver: &mut Driver, name: &str) {
     assert!(matches!(driver.apply(Request::UserAdd(user)), Outcome::Done(_)));
 }
 
-/// Adds root and asks everybody who they are from now on.
+/// Adds root and enables authentication.
 pub(crate) fn enable(driver: &mut Driver) {
     add_user(driver, "root");
     grant_role(driver, "root", "root");
-    let answer = driver.apply(Request::AuthEnable(AuthEnable { token_key: "first".into() }));
-    assert!(matches!(answer, Outcome::Done(_)));
+    let outcome = driver.apply(Request::AuthEnable(AuthEnable { token_key: "first".into() }));
+    assert!(matches!(outcome, Outcome::Done(_)));
 }
 
 fn grant_role(driver: &mut Driver, user: &str, role: &str) -> Outcome {
-    let (user, role) = (user.to_owned(), role.to_owned());
+    let user = user.to_owned();
+    let role = role.to_owned();
     driver.apply(Request::UserGrantRole(AuthUserGrantRoleRequest { user, role }))
 }
 
@@ -49,7 +50,7 @@ fn caller(driver: &Driver, user: &str) -> Caller {
     Caller { user: user.to_owned(), auth_revision: driver.store.auth().unwrap().revision() }
 }
 
-/// Alice may read from "a" to before "c" and write "b".
+/// Alice may read `["a", "c")` and write "b".
 fn with_alice() -> Driver {
     with_alice_in(Driver::new())
 }
@@ -77,7 +78,7 @@ fn read(driver: &Driver, caller: &Caller, key: &'static str, range_end: &'static
 }
 
 #[test]
-fn users_do_what_their_roles_allow_and_nothing_else() {
+fn access_is_limited_to_role_permissions() {
     let mut driver = with_alice();
     let alice = caller(&driver, "alice");
     assert_eq!(read(&driver, &alice, "a", "c"), Ok(()));
@@ -94,22 +95,23 @@ fn users_do_what_their_roles_allow_and_nothing_else() {
 }
 
 #[test]
-fn who_may_write_may_keep_the_value_that_they_may_not_read() {
-    for (mut driver, may) in [(with_alice_in(Driver::newest()), true), (with_alice_in(Driver::new()), false)]
+fn ignore_value_needs_no_read_permission_in_newest_format() {
+    for (mut driver, is_allowed) in
+        [(with_alice_in(Driver::newest()), true), (with_alice_in(Driver::new()), false)]
     {
         driver.apply_as(&caller(&driver, "root"), permit("writer", Type::Write, "x", ""));
         let alice = caller(&driver, "alice");
         assert!(matches!(driver.apply_as(&alice, put("x", "1")), Outcome::Put(_)));
-        let kept = PutRequest { key: "x".into(), ignore_value: true, ..PutRequest::default() };
-        let told = PutRequest { prev_kv: true, ..kept.clone() };
-        let done = driver.apply_as(&alice, Request::Put(kept));
-        assert_eq!(matches!(done, Outcome::Put(_)), may, "{done:?}");
-        assert_eq!(driver.apply_as(&alice, Request::Put(told)), refused(refusal::PERMISSION_DENIED));
+        let keep_value = PutRequest { key: "x".into(), ignore_value: true, ..PutRequest::default() };
+        let with_prev_kv = PutRequest { prev_kv: true, ..keep_value.clone() };
+        let outcome = driver.apply_as(&alice, Request::Put(keep_value));
+        assert_eq!(matches!(outcome, Outcome::Put(_)), is_allowed, "{outcome:?}");
+        assert_eq!(driver.apply_as(&alice, Request::Put(with_prev_kv)), refused(refusal::PERMISSION_DENIED));
     }
 }
 
 #[test]
-fn branch_that_is_not_done_needs_permission_as_well() {
+fn untaken_txn_branch_needs_permission() {
     let mut driver = with_alice();
     let alice = caller(&driver, "alice");
     let nested = txn(Vec::new(), Vec::new(), vec![op(put("a", "1"))]);
@@ -122,9 +124,10 @@ fn branch_that_is_not_done_needs_permission_as_well() {
 }
 
 #[test]
-fn what_was_found_out_before_a_change_counts_no_more() {
+fn stale_auth_revision_is_rejected() {
     let mut driver = with_alice();
-    let (alice, root) = (caller(&driver, "alice"), caller(&driver, "root"));
+    let alice = caller(&driver, "alice");
+    let root = caller(&driver, "root");
     driver.apply_as(&root, permit("writer", Type::Read, "x", ""));
     assert_eq!(read(&driver, &alice, "a", ""), Err(refusal::AUTH_OLD_REVISION));
     assert_eq!(driver.apply_as(&alice, put("b", "1")), refused(refusal::AUTH_OLD_REVISION));
@@ -132,7 +135,7 @@ fn what_was_found_out_before_a_change_counts_no_more() {
 }
 
 #[test]
-fn role_that_is_deleted_or_revoked_gives_nothing() {
+fn deleted_or_revoked_role_grants_nothing() {
     let mut driver = with_alice();
     let root = caller(&driver, "root");
     driver.apply_as(&root, Request::RoleDelete(AuthRoleDeleteRequest { role: "writer".to_owned() }));
@@ -142,8 +145,8 @@ fn role_that_is_deleted_or_revoked_gives_nothing() {
         AuthRoleRevokePermissionRequest { role: "reader".to_owned(), key: "a".into(), range_end: "b".into() };
     driver.apply_as(&root, Request::RoleRevokePermission(revoke.clone()));
     let root = caller(&driver, "root");
-    let again = driver.apply_as(&root, Request::RoleRevokePermission(revoke));
-    assert_eq!(again, refused(refusal::PERMISSION_NOT_GRANTED));
+    let outcome = driver.apply_as(&root, Request::RoleRevokePermission(revoke));
+    assert_eq!(outcome, refused(refusal::PERMISSION_NOT_GRANTED));
     assert_eq!(read(&driver, &caller(&driver, "alice"), "a", ""), Err(refusal::PERMISSION_DENIED));
     assert_eq!(read(&driver, &caller(&driver, "alice"), "b", ""), Ok(()));
     let revoke = AuthUserRevokeRoleRequest { name: "alice".to_owned(), role: "reader".to_owned() };
@@ -152,7 +155,7 @@ fn role_that_is_deleted_or_revoked_gives_nothing() {
 }
 
 #[test]
-fn nobody_locks_themselves_out() {
+fn root_lockout_is_prevented() {
     let mut driver = Driver::new();
     let enable_auth = || Request::AuthEnable(AuthEnable { token_key: "key".into() });
     assert_eq!(driver.apply(enable_auth()), refused(refusal::ROOT_USER_MISSING));
@@ -171,14 +174,14 @@ fn nobody_locks_themselves_out() {
 }
 
 #[test]
-fn password_is_right_for_who_has_one() {
+fn authenticate_accepts_only_current_password() {
     let mut driver = Driver::new();
     let hashed_password = hash_password("secret").unwrap();
     let user =
         AuthUserAddRequest { name: "alice".to_owned(), hashed_password, ..AuthUserAddRequest::default() };
     driver.apply(Request::UserAdd(user));
-    let before = driver.store.auth().unwrap().authenticate("alice", "secret");
-    assert_eq!(before, Err(refusal::AUTH_NOT_ENABLED));
+    let result = driver.store.auth().unwrap().authenticate("alice", "secret");
+    assert_eq!(result, Err(refusal::AUTH_NOT_ENABLED));
     enable(&mut driver);
     let auth = driver.store.auth().unwrap();
     assert_eq!(auth.authenticate("alice", "secret"), Ok(()));
@@ -196,7 +199,7 @@ fn password_is_right_for_who_has_one() {
 }
 
 #[test]
-fn users_and_keys_of_tokens_are_there_after_a_restart() {
+fn users_and_token_keys_survive_restart() {
     let mut driver = with_alice();
     for key in ["second", "third"] {
         driver.apply(Request::TokenKey(TokenKey { token_key: key.into() }));
@@ -210,7 +213,7 @@ fn users_and_keys_of_tokens_are_there_after_a_restart() {
 }
 
 #[test]
-fn user_raises_no_alarm_unless_they_may() {
+fn non_admin_cannot_raise_alarm() {
     let mut driver = with_alice();
     let alice = caller(&driver, "alice");
     let alarm = Request::Alarm(AlarmRequest { action: 1, member_id: 1, alarm: 1 });

@@ -1,4 +1,4 @@
-//! The store as etcd keeps it, out and in again.
+//! Round trips through etcd's snapshot rows.
 
 use bytes::Bytes;
 use chainfire_proto::{
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::driver::{Driver, Row, delete, import, op, put, put_with_lease, rows, txn};
 
-/// A store with some of everything.
+/// A store with keys, history, leases, users, roles and an alarm.
 fn filled() -> Driver {
     let mut driver = Driver::new();
     driver.apply(Request::BeginTerm(BeginTerm { term: 300 }));
@@ -52,10 +52,11 @@ fn filled() -> Driver {
 }
 
 #[test]
-fn copy_has_users_roles_and_leases_and_nothing_of_the_old_clusters_nodes() {
-    let from = filled();
-    let copy = from.copy();
-    let (old, new) = (from.store.auth().unwrap(), copy.store.auth().unwrap());
+fn copy_keeps_auth_and_leases_but_no_cluster_state() {
+    let source = filled();
+    let copy = source.copy();
+    let old = source.store.auth().unwrap();
+    let new = copy.store.auth().unwrap();
     assert!(new.enabled() && new.token_keys().is_empty());
     assert_eq!(new.revision(), old.revision());
     assert!(new.users().eq(old.users()) && new.roles().eq(old.roles()));
@@ -67,54 +68,56 @@ fn copy_has_users_roles_and_leases_and_nothing_of_the_old_clusters_nodes() {
     let leases = copy.store.leases(None, 10).unwrap();
     assert_eq!(leases.iter().map(|lease| (lease.id, lease.ttl_s)).collect::<Vec<_>>(), [(-7, 10), (7, 10)]);
     assert!(leases.iter().all(|lease| lease.epoch <= copy.index));
-    // What is written of it is what it was made of, but for where each of them is in its log.
-    let lasting =
+    // Exporting the copy yields the same rows, except for the log position.
+    let data_rows =
         |store| rows(store).into_iter().filter(|(bucket, ..)| *bucket != Bucket::Meta).collect::<Vec<_>>();
-    assert_eq!(lasting(&from.store), lasting(&copy.store));
+    assert_eq!(data_rows(&source.store), data_rows(&copy.store));
 }
 
 #[test]
-fn copies_of_the_same_rows_are_the_same_to_the_last_bit() {
-    let from = filled();
-    let (one, two) = (from.copy(), from.copy());
-    assert_eq!(one.store.region().state_hash().unwrap(), two.store.region().state_hash().unwrap());
-    assert_eq!(one.index, two.index);
+fn import_is_deterministic() {
+    let source = filled();
+    let first = source.copy();
+    let second = source.copy();
+    assert_eq!(first.store.region().state_hash().unwrap(), second.store.region().state_hash().unwrap());
+    assert_eq!(first.index, second.index);
 }
 
 #[test]
-fn store_in_which_nothing_has_happened_is_copied_as_well() {
+fn empty_store_round_trips() {
     let mut copy = Driver::new().copy();
     assert_eq!(copy.store.revision(), 1);
     assert_eq!(copy.put("a", "1"), 2);
 }
 
 #[test]
-fn rows_that_no_store_can_have_are_refused() {
-    let good = rows(&filled().store);
-    let refused = |change: &dyn Fn(&mut Row) -> bool| {
-        let mut rows = good.clone();
+fn malformed_rows_are_rejected() {
+    let valid_rows = rows(&filled().store);
+    let import_error = |change: &dyn Fn(&mut Row) -> bool| {
+        let mut rows = valid_rows.clone();
         assert!(rows.iter_mut().any(change));
-        let folder = TempDir::new().unwrap();
-        import(folder.path(), &rows).unwrap_err()
+        let dir = TempDir::new().unwrap();
+        import(dir.path(), &rows).unwrap_err()
     };
-    let of = |bucket, key: &'static [u8], value: &'static [u8]| {
-        refused(&move |row: &mut Row| {
-            let found = row.0 == bucket;
-            if found {
-                (row.1, row.2) = (Bytes::from_static(key), Bytes::from_static(value));
+    let with_row = |bucket, key: &'static [u8], value: &'static [u8]| {
+        import_error(&move |row: &mut Row| {
+            let is_match = row.0 == bucket;
+            if is_match {
+                row.1 = Bytes::from_static(key);
+                row.2 = Bytes::from_static(value);
             }
-            found
+            is_match
         })
     };
     for error in [
-        of(Bucket::Key, b"short", b""),
-        of(Bucket::Key, &[0xff; 17], b""),
-        of(Bucket::Key, b"\0\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0", b"\x0a\x01a"),
-        of(Bucket::Key, b"\0\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0", b"\xff"),
-        of(Bucket::Key, b"\x10\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0t", b"\x0a\x01a"),
-        of(Bucket::Lease, b"\0\0\0\0\0\0\0\x09", b"\x08\x07"),
-        of(Bucket::Auth, b"authRevision", b"1"),
-        of(Bucket::Meta, b"finishedCompactRev", b"1"),
+        with_row(Bucket::Key, b"short", b""),
+        with_row(Bucket::Key, &[0xff; 17], b""),
+        with_row(Bucket::Key, b"\0\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0", b"\x0a\x01a"),
+        with_row(Bucket::Key, b"\0\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0", b"\xff"),
+        with_row(Bucket::Key, b"\x10\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0t", b"\x0a\x01a"),
+        with_row(Bucket::Lease, b"\0\0\0\0\0\0\0\x09", b"\x08\x07"),
+        with_row(Bucket::Auth, b"authRevision", b"1"),
+        with_row(Bucket::Meta, b"finishedCompactRev", b"1"),
     ] {
         assert!(matches!(error, ImportError::Row { .. }), "{error}");
     }

@@ -1,4 +1,4 @@
-//! A store in a temporary folder, driven one command at a time.
+//! A store in a temporary directory, driven one command at a time.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use chainfire_proto::etcdserverpb::{
 };
 use chainfire_store::{
     Store,
-    backend::{Bucket, Export, GoOn, Import, ImportError, Scratch},
+    backend::{Bucket, Export, Import, ImportError, RevisionBump, Scratch},
     internal::{Caller, Command, Outcome as Encoded, command::Request, outcome::Outcome},
     refusal::Refusal,
 };
@@ -19,31 +19,31 @@ use prost::Message as _;
 use tempfile::TempDir;
 
 pub(crate) struct Driver {
-    /// Closed before its folder goes.
+    /// Declared first, so that it is closed before the directory is deleted.
     pub(crate) store: Store,
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) index: u64,
 }
 
-fn engine(folder: &Path) -> Engine {
+fn engine(dir: &Path) -> Engine {
     Engine::open(
-        folder,
+        dir,
         Options { durability: Durability::Flushed, memory_bytes: 8 << 20, ..Options::default() },
     )
     .unwrap()
 }
 
-pub(crate) fn open(folder: &Path) -> Store {
-    Store::open(&engine(folder), RegionId(1)).unwrap()
+pub(crate) fn open(dir: &Path) -> Store {
+    Store::open(&engine(dir), RegionId(1)).unwrap()
 }
 
 /// A row of etcd's database.
 pub(crate) type Row = (Bucket, Bytes, Bytes);
 
-/// What etcd's database would have in it.
+/// Exports the store as etcd's rows.
 pub(crate) fn rows(store: &Store) -> Vec<Row> {
     let scratch = Scratch { folder: std::env::temp_dir(), bytes_max: u64::MAX };
-    let export = Export::of(store.region().snapshot().unwrap(), scratch).unwrap();
+    let export = Export::new(store.region().snapshot().unwrap(), scratch).unwrap();
     assert_eq!(export.revision(), store.revision());
     let mut rows = Vec::new();
     for bucket in Bucket::ALL {
@@ -54,25 +54,25 @@ pub(crate) fn rows(store: &Store) -> Vec<Row> {
                 Ok(())
             })
             .unwrap();
-        assert!(rows[start..].is_sorted_by(|(_, one, _), (_, two, _)| one < two), "{bucket:?}");
+        assert!(rows[start..].is_sorted_by(|(_, left, _), (_, right, _)| left < right), "{bucket:?}");
     }
     rows
 }
 
-/// Makes a store of rows; returns its position.
-pub(crate) fn import(folder: &Path, rows: &[Row]) -> Result<u64, ImportError> {
-    import_at(folder, rows, GoOn::Next)
+/// Imports rows into a new store and returns its log index.
+pub(crate) fn import(dir: &Path, rows: &[Row]) -> Result<u64, ImportError> {
+    import_at(dir, rows, RevisionBump::Next)
 }
 
-fn import_at(folder: &Path, rows: &[Row], go_on: GoOn) -> Result<u64, ImportError> {
-    let mut import = Import::begin(&engine(folder), RegionId(1))?;
+fn import_at(dir: &Path, rows: &[Row], bump: RevisionBump) -> Result<u64, ImportError> {
+    let mut import = Import::begin(&engine(dir), RegionId(1))?;
     for bucket in Import::BUCKETS {
-        for (_, key, value) in rows.iter().filter(|(of, _, _)| *of == bucket) {
+        for (_, key, value) in rows.iter().filter(|(row_bucket, _, _)| *row_bucket == bucket) {
             import.row(bucket, key.clone(), value.clone())?;
         }
     }
     let mut last = 0;
-    import.finish_at(go_on, |index| {
+    import.finish_at(bump, |index| {
         last = index;
         Ok(Applied { index, host: Bytes::from_static(b"host") })
     })?;
@@ -85,11 +85,11 @@ pub(crate) fn encode(caller: &Caller, request: Request) -> Bytes {
 
 impl Driver {
     pub(crate) fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        Self { store: open(folder.path()), folder, index: 0 }
+        let dir = TempDir::new().unwrap();
+        Self { store: open(dir.path()), dir, index: 0 }
     }
 
-    /// One of the newest format, as a cluster has it whose nodes are all of this version.
+    /// A store in the newest format, as in a fully upgraded cluster.
     pub(crate) fn newest() -> Self {
         let mut driver = Self::new();
         driver.store.region().take_newest_format().unwrap();
@@ -97,24 +97,23 @@ impl Driver {
         driver
     }
 
-    /// Closes it and opens it again, as after a crash when everything was flushed.
+    /// Flushes, closes and reopens the store.
     pub(crate) fn restart(mut self) -> Self {
         self.store.region().flush().unwrap();
         drop(self.store);
-        self.store = open(self.folder.path());
+        self.store = open(self.dir.path());
         self
     }
 
-    /// Another store, made of this one's rows as etcd has them.
+    /// Exports this store and imports the rows into a new one.
     pub(crate) fn copy(&self) -> Self {
-        Self::of(&rows(&self.store), GoOn::Next)
+        Self::from_rows(&rows(&self.store), RevisionBump::Next)
     }
 
-    /// A store that is made of rows.
-    pub(crate) fn of(rows: &[Row], go_on: GoOn) -> Self {
-        let folder = TempDir::new().unwrap();
-        let index = import_at(folder.path(), rows, go_on).unwrap();
-        Self { store: open(folder.path()), folder, index }
+    pub(crate) fn from_rows(rows: &[Row], bump: RevisionBump) -> Self {
+        let dir = TempDir::new().unwrap();
+        let index = import_at(dir.path(), rows, bump).unwrap();
+        Self { store: open(dir.path()), dir, index }
     }
 
     pub(crate) fn apply(&mut self, request: Request) -> Outcome {
@@ -125,15 +124,15 @@ impl Driver {
         self.apply_all(&[encode(caller, request)]).remove(0)
     }
 
-    /// Applies a run of commands in one write.
+    /// Applies a batch of commands in one write.
     pub(crate) fn apply_all(&mut self, commands: &[Bytes]) -> Vec<Outcome> {
         let first = self.index + 1;
         self.index += u64::try_from(commands.len()).unwrap();
         let entry = |(index, command)| Entry { index, command: Some(command) };
         let entries: Vec<Entry<'_>> = (first..).zip(commands).map(entry).collect();
         let applied = Applied { index: self.index, host: Bytes::from_static(b"host") };
-        let answers = self.store.apply(&entries, applied).unwrap();
-        answers.into_iter().map(|answer| Encoded::decode(answer).unwrap().outcome.unwrap()).collect()
+        let outcomes = self.store.apply(&entries, applied).unwrap();
+        outcomes.into_iter().map(|outcome| Encoded::decode(outcome).unwrap().outcome.unwrap()).collect()
     }
 
     pub(crate) fn put(&mut self, key: &'static str, value: &'static str) -> i64 {
@@ -162,7 +161,8 @@ pub(crate) fn put_with_lease(key: &'static str, value: &'static str, lease: i64)
 }
 
 pub(crate) fn delete(key: &'static str, range_end: &'static str) -> Request {
-    let (key, range_end) = (key.into(), range_end.into());
+    let key = key.into();
+    let range_end = range_end.into();
     Request::DeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })
 }
 
@@ -176,7 +176,7 @@ pub(crate) fn op(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-/// Holds if the key has this version (0: is not there).
+/// A compare that holds if the key has this version. 0 means that it does not exist.
 pub(crate) fn version_is(key: &'static str, version: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),

@@ -1,4 +1,4 @@
-//! Gates: what has moved is written by nobody but who moves it.
+//! Migration gates: only transactions that compare the gate can write under its prefix.
 
 use chainfire_store::{internal::outcome::Outcome, refusal::MOVED};
 
@@ -6,7 +6,7 @@ use crate::driver::{Driver, delete, op, put, refused, txn, version_is};
 
 const GATE: &str = "/a/.photon-moved";
 
-fn closed() -> Driver {
+fn gated_store() -> Driver {
     let mut driver = Driver::new();
     driver.put("/a/one", "1");
     driver.put(GATE, "{}");
@@ -14,10 +14,10 @@ fn closed() -> Driver {
 }
 
 #[test]
-fn nothing_is_written_behind_a_gate_that_is_not_compared() {
-    for mut driver in [closed(), closed().restart(), closed().copy()] {
-        let behind = txn(vec![version_is("/a/one", 1)], vec![op(put("/a/one", "2"))], Vec::new());
-        for write in [put("/a/two", "2"), delete("/a/one", ""), delete("/", "0"), behind] {
+fn write_under_gate_is_rejected_without_compare() {
+    for mut driver in [gated_store(), gated_store().restart(), gated_store().copy()] {
+        let gated_txn = txn(vec![version_is("/a/one", 1)], vec![op(put("/a/one", "2"))], Vec::new());
+        for write in [put("/a/two", "2"), delete("/a/one", ""), delete("/", "0"), gated_txn] {
             assert_eq!(driver.apply(write), refused(MOVED));
         }
         assert_eq!(&driver.get("/a/one").unwrap().value[..], b"1");
@@ -27,10 +27,12 @@ fn nothing_is_written_behind_a_gate_that_is_not_compared() {
 }
 
 #[test]
-fn who_compares_the_gate_goes_through_and_who_removes_it_opens_it() {
-    let mut driver = closed();
-    let moving = txn(vec![version_is(GATE, 1)], vec![op(put("/a/one", "2"))], Vec::new());
-    assert!(matches!(driver.apply(moving), Outcome::Txn(done) if done.succeeded));
-    assert!(matches!(driver.apply(delete(GATE, "")), Outcome::DeleteRange(done) if done.deleted == 1));
+fn comparing_or_deleting_gate_allows_writes() {
+    let mut driver = gated_store();
+    let migration_txn = txn(vec![version_is(GATE, 1)], vec![op(put("/a/one", "2"))], Vec::new());
+    assert!(matches!(driver.apply(migration_txn), Outcome::Txn(response) if response.succeeded));
+    assert!(
+        matches!(driver.apply(delete(GATE, "")), Outcome::DeleteRange(response) if response.deleted == 1)
+    );
     driver.put("/a/two", "2");
 }

@@ -1,4 +1,4 @@
-//! Keys: what is refused, and what alarms and bounds do.
+//! Key operations: validation, alarms and limits.
 
 use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{
@@ -18,7 +18,7 @@ fn alarm(action: AlarmAction, alarm: AlarmType) -> Request {
 }
 
 #[test]
-fn first_write_makes_revision_2() {
+fn first_write_is_revision_2() {
     let mut driver = Driver::new();
     assert_eq!(driver.store.revision(), 1);
     let all = RangeRequest { key: "a".into(), ..RangeRequest::default() };
@@ -31,12 +31,14 @@ fn first_write_makes_revision_2() {
 }
 
 #[test]
-fn each_page_counts_all_that_is_left_at_its_revision() {
+fn page_counts_remaining_records_at_its_revision() {
     let mut driver = Driver::new();
     for key in ["a", "b", "c", "d", "e"] {
         driver.put(key, "1");
     }
-    let (mut next, mut revision, mut counts) = (Bytes::from("a"), 0, Vec::new());
+    let mut next = Bytes::from("a");
+    let mut revision = 0;
+    let mut counts = Vec::new();
     loop {
         let range = RangeRequest { key: next, range_end: "z".into(), revision, ..RangeRequest::default() };
         let page =
@@ -56,7 +58,7 @@ fn each_page_counts_all_that_is_left_at_its_revision() {
 }
 
 #[test]
-fn refused_transaction_has_written_nothing() {
+fn rejected_txn_writes_nothing() {
     let mut driver = Driver::new();
     driver.put("a", "1");
     let missing =
@@ -68,7 +70,7 @@ fn refused_transaction_has_written_nothing() {
 }
 
 #[test]
-fn malformed_requests_are_refused_before_and_after_they_are_proposed() {
+fn malformed_requests_fail_both_check_and_apply() {
     let mut driver = Driver::new();
     let no_key = Request::Put(PutRequest::default());
     let value = Request::Put(PutRequest {
@@ -79,17 +81,17 @@ fn malformed_requests_are_refused_before_and_after_they_are_proposed() {
     });
     let lease =
         Request::Put(PutRequest { key: "a".into(), lease: 1, ignore_lease: true, ..PutRequest::default() });
-    let many = txn(Vec::new(), (0..=TXN_OPS_MAX).map(|_| op(delete("a", ""))).collect(), Vec::new());
-    let twice = txn(Vec::new(), vec![op(put("a", "1")), op(put("a", "2"))], Vec::new());
+    let too_many_ops = txn(Vec::new(), (0..=TXN_OPS_MAX).map(|_| op(delete("a", ""))).collect(), Vec::new());
+    let duplicate_put = txn(Vec::new(), vec![op(put("a", "1")), op(put("a", "2"))], Vec::new());
     let branches = txn(vec![version_is("a", 0)], vec![op(put("a", "1"))], vec![op(put("a", "2"))]);
-    let across = txn(Vec::new(), vec![op(branches.clone()), op(delete("a", "b"))], Vec::new());
+    let put_and_delete = txn(Vec::new(), vec![op(branches.clone()), op(delete("a", "b"))], Vec::new());
     let cases = [
         (no_key, refusal::EMPTY_KEY),
         (value, refusal::VALUE_PROVIDED),
         (lease, refusal::LEASE_PROVIDED),
-        (many, refusal::TOO_MANY_OPS),
-        (twice, refusal::DUPLICATE_KEY),
-        (across, refusal::DUPLICATE_KEY),
+        (too_many_ops, refusal::TOO_MANY_OPS),
+        (duplicate_put, refusal::DUPLICATE_KEY),
+        (put_and_delete, refusal::DUPLICATE_KEY),
     ];
     for (request, refusal) in cases {
         assert_eq!(check(&request, TXN_OPS_MAX), Err(refusal.clone()));
@@ -97,12 +99,12 @@ fn malformed_requests_are_refused_before_and_after_they_are_proposed() {
     }
     assert_eq!(check(&branches, TXN_OPS_MAX), Ok(()));
     let sorted = RangeRequest { key: "a".into(), sort_order: 9, ..RangeRequest::default() };
-    let answer = driver.store.range(&Caller::default(), &sorted);
-    assert!(matches!(answer, Err(StoreError::Refused(refusal)) if refusal == refusal::INVALID_SORT_OPTION));
+    let result = driver.store.range(&Caller::default(), &sorted);
+    assert!(matches!(result, Err(StoreError::Refused(refusal)) if refusal == refusal::INVALID_SORT_OPTION));
 }
 
 #[test]
-fn nesting_counts_against_what_is_around_it() {
+fn txn_nesting_depth_is_limited() {
     let nest = |txn: TxnRequest| TxnRequest { success: vec![op(Request::Txn(txn))], ..TxnRequest::default() };
     let deep = (0..127).fold(TxnRequest::default(), |txn, _| nest(txn));
     assert_eq!(check(&Request::Txn(nest(deep.clone())), TXN_OPS_MAX), Ok(()));
@@ -110,15 +112,15 @@ fn nesting_counts_against_what_is_around_it() {
 }
 
 #[test]
-fn node_may_let_in_fewer_operations_and_never_more() {
-    let with = |ops| txn(Vec::new(), (0..ops).map(|_| op(delete("a", ""))).collect(), Vec::new());
-    assert_eq!(check(&with(3), 3), Ok(()));
-    assert_eq!(check(&with(4), 3), Err(refusal::TOO_MANY_OPS));
-    assert_eq!(check(&with(TXN_OPS_MAX + 1), usize::MAX), Err(refusal::TOO_MANY_OPS));
+fn configured_txn_limit_cannot_exceed_maximum() {
+    let txn_with_ops = |ops| txn(Vec::new(), (0..ops).map(|_| op(delete("a", ""))).collect(), Vec::new());
+    assert_eq!(check(&txn_with_ops(3), 3), Ok(()));
+    assert_eq!(check(&txn_with_ops(4), 3), Err(refusal::TOO_MANY_OPS));
+    assert_eq!(check(&txn_with_ops(TXN_OPS_MAX + 1), usize::MAX), Err(refusal::TOO_MANY_OPS));
 }
 
 #[test]
-fn without_space_one_can_still_delete() {
+fn nospace_alarm_blocks_puts_but_not_deletes() {
     let mut driver = Driver::new();
     driver.put("a", "1");
     driver.apply(alarm(AlarmAction::Activate, AlarmType::Nospace));
@@ -132,17 +134,17 @@ fn without_space_one_can_still_delete() {
 }
 
 #[test]
-fn while_replicas_differ_nothing_is_answered() {
+fn corrupt_alarm_blocks_reads_and_writes() {
     let mut driver = Driver::new();
     driver.apply(alarm(AlarmAction::Activate, AlarmType::Corrupt));
     assert_eq!(driver.apply(put("a", "2")), refused(refusal::CORRUPT));
     let range = RangeRequest { key: "a".into(), ..RangeRequest::default() };
-    let answer = driver.store.range(&Caller::default(), &range);
-    assert!(matches!(answer, Err(StoreError::Refused(refusal)) if refusal == refusal::CORRUPT));
+    let result = driver.store.range(&Caller::default(), &range);
+    assert!(matches!(result, Err(StoreError::Refused(refusal)) if refusal == refusal::CORRUPT));
 }
 
 #[test]
-fn member_that_left_takes_its_alarms_with_it() {
+fn removing_member_clears_its_alarms() {
     let mut driver = Driver::new();
     let member =
         MemberAttributes { id: 9, name: "n9".to_owned(), client_urls: vec!["http://n9:2379".to_owned()] };
@@ -154,7 +156,7 @@ fn member_that_left_takes_its_alarms_with_it() {
 }
 
 #[test]
-fn compacted_history_is_freed_some_at_a_time() {
+fn compacted_history_is_freed_incrementally() {
     let mut driver = Driver::new();
     let puts: Vec<_> = (0..10_000).map(|_| encode(&Caller::default(), put("a", "1"))).collect();
     driver.apply_all(&puts);
@@ -172,7 +174,7 @@ fn compacted_history_is_freed_some_at_a_time() {
 }
 
 #[test]
-fn deletion_of_more_than_one_command_may_delete_changes_nothing() {
+fn oversized_delete_changes_nothing() {
     let mut driver = Driver::new();
     let value = vec![7; 1 << 20];
     let big = |number: u8| {
@@ -186,5 +188,5 @@ fn deletion_of_more_than_one_command_may_delete_changes_nothing() {
     let in_txn = txn(Vec::new(), vec![op(put("zz", "1")), op(Request::DeleteRange(all))], Vec::new());
     assert!(matches!(driver.apply(in_txn), Outcome::Refused(_)));
     assert_eq!(driver.store.revision(), 67);
-    assert!(matches!(driver.apply(delete("\0", "\0")), Outcome::DeleteRange(answer) if answer.deleted == 66));
+    assert!(matches!(driver.apply(delete("\0", "\0")), Outcome::DeleteRange(result) if result.deleted == 66));
 }

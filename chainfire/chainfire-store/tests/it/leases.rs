@@ -1,4 +1,4 @@
-//! Leases: nobody ends one but who may.
+//! Lease expiry fencing, checkpoints and revocation.
 
 use chainfire_proto::{
     authpb::{Permission, permission::Type},
@@ -32,7 +32,7 @@ fn begin_term(driver: &mut Driver, term: u64) {
 }
 
 #[test]
-fn leader_of_an_earlier_term_ends_no_lease() {
+fn expiry_from_earlier_term_is_ignored() {
     let mut driver = Driver::new();
     begin_term(&mut driver, 3);
     driver.grant(7);
@@ -47,7 +47,7 @@ fn leader_of_an_earlier_term_ends_no_lease() {
     assert!(driver.get("a").is_none() && driver.store.lease(7).unwrap().is_none());
 }
 
-/// Says what is left of lease 7; what the store says then.
+/// Checkpoints lease 7 and returns its stored remaining time.
 fn checkpoint(driver: &mut Driver, term: u64, number: u64, epoch: u64, left_ms: u64) -> u64 {
     let lease = Some(LeaseEpoch { id: 7, epoch });
     let leases = vec![LeaseLeft { lease, left_ms }];
@@ -56,7 +56,7 @@ fn checkpoint(driver: &mut Driver, term: u64, number: u64, epoch: u64, left_ms: 
 }
 
 #[test]
-fn what_is_left_of_a_lease_is_what_its_leader_said_last() {
+fn stale_checkpoints_are_ignored() {
     let mut driver = Driver::new();
     begin_term(&mut driver, 3);
     driver.grant(7);
@@ -71,13 +71,13 @@ fn what_is_left_of_a_lease_is_what_its_leader_said_last() {
     assert_eq!(checkpoint(&mut driver, 3, 9, epoch, 700), 0);
     assert_eq!(checkpoint(&mut driver, 4, 1, epoch, 700), 700);
     begin_term(&mut driver, 4);
-    let answer =
+    let outcome =
         driver.apply(Request::LeaseCheckpoint(LeaseCheckpoint { term: 4, number: 1, leases: vec![] }));
-    assert_eq!(answer, refused(refusal::NO_LEADER));
+    assert_eq!(outcome, refused(refusal::NO_LEADER));
 }
 
 #[test]
-fn lease_that_was_granted_anew_outlives_what_was_decided_of_the_old_one() {
+fn expiry_of_old_epoch_spares_regranted_lease() {
     let mut driver = Driver::new();
     begin_term(&mut driver, 1);
     driver.grant(7);
@@ -90,23 +90,23 @@ fn lease_that_was_granted_anew_outlives_what_was_decided_of_the_old_one() {
 }
 
 #[test]
-fn keys_of_a_lease_go_at_one_revision() {
+fn revoke_deletes_keys_at_one_revision() {
     let mut driver = Driver::new();
     driver.grant(7);
     for key in ["a", "b", "c"] {
         driver.apply(put_with_lease(key, "1", 7));
     }
     driver.put("b", "stays");
-    let before = driver.store.revision();
+    let old_revision = driver.store.revision();
     driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
-    assert_eq!(driver.store.revision(), before + 1);
+    assert_eq!(driver.store.revision(), old_revision + 1);
     assert!(driver.get("a").is_none() && driver.get("b").is_some() && driver.get("c").is_none());
-    let answer = driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
-    assert_eq!(answer, refused(refusal::LEASE_NOT_FOUND));
+    let outcome = driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
+    assert_eq!(outcome, refused(refusal::LEASE_NOT_FOUND));
 }
 
 #[test]
-fn user_ends_no_lease_with_keys_that_they_may_not_write() {
+fn revoke_and_attach_require_write_permission_on_lease_keys() {
     let mut driver = Driver::new();
     driver.grant(7);
     driver.apply(put_with_lease("root's", "1", 7));
@@ -115,7 +115,8 @@ fn user_ends_no_lease_with_keys_that_they_may_not_write() {
     let perm = Permission { perm_type: Type::Readwrite.into(), key: "a".into(), range_end: "b".into() };
     let grant = AuthRoleGrantPermissionRequest { name: "a".to_owned(), perm: Some(perm) };
     driver.apply(Request::RoleGrantPermission(grant));
-    let (user, role) = ("alice".to_owned(), "a".to_owned());
+    let user = "alice".to_owned();
+    let role = "a".to_owned();
     driver.apply(Request::UserGrantRole(AuthUserGrantRoleRequest { user, role }));
     enable(&mut driver);
     let auth_revision = driver.store.auth().unwrap().revision();

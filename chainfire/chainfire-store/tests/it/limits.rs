@@ -1,4 +1,4 @@
-//! What one command does at most, and what that means for clients: nothing that etcd lets them do.
+//! Per-command limits must not prevent anything that etcd allows.
 
 use chainfire_proto::{
     KeyRange,
@@ -15,7 +15,7 @@ use chainfire_store::{
 
 use crate::driver::{Driver, encode, put_with_lease, refused};
 
-/// Puts so many keys below `k`.
+/// Writes `keys` keys with the prefix `k`.
 fn fill(driver: &mut Driver, keys: usize, lease: i64) {
     let put = |number: usize| {
         let key = format!("k{number:07}").into();
@@ -26,8 +26,8 @@ fn fill(driver: &mut Driver, keys: usize, lease: i64) {
     for numbers in numbers.chunks(2_000) {
         let success = numbers.iter().copied().map(put).collect();
         let txn = Request::Txn(TxnRequest { success, ..TxnRequest::default() });
-        let done = driver.apply_all(&[encode(&Caller::default(), txn)]).remove(0);
-        assert!(matches!(done, Outcome::Txn(_)), "{done:?}");
+        let outcome = driver.apply_all(&[encode(&Caller::default(), txn)]).remove(0);
+        assert!(matches!(outcome, Outcome::Txn(_)), "{outcome:?}");
     }
 }
 
@@ -45,20 +45,20 @@ fn free(driver: &mut Driver) -> bool {
 }
 
 #[test]
-fn lease_of_more_keys_than_one_command_deletes_ends_at_once_and_its_keys_follow() {
+fn large_lease_is_revoked_immediately_and_keys_are_collected_later() {
     let mut driver = Driver::newest();
     driver.grant(7);
     fill(&mut driver, LEASE_KEYS_MAX + 10, 7);
     assert_eq!(driver.store.lease_keys(7).unwrap().len(), LEASE_KEYS_MAX + 10);
-    let ended = driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
-    assert!(matches!(ended, Outcome::Freed(freed) if !freed.all), "who ends it is told that keys are left");
+    let outcome = driver.apply(Request::LeaseRevoke(LeaseRevokeRequest { id: 7 }));
+    assert!(matches!(outcome, Outcome::Freed(freed) if !freed.all), "the outcome must report leftover keys");
     assert!(driver.store.lease(7).unwrap().is_none() && driver.store.has_leftovers(7).unwrap());
     assert_eq!(count(&driver), 10);
     assert_eq!(driver.grant(7), refused(refusal::LEASE_EXISTS));
     assert_eq!(driver.apply(put_with_lease("a", "1", 7)), refused(refusal::LEASE_NOT_FOUND));
-    // What somebody keeps is theirs from then on.
-    let kept = format!("k{:07}", LEASE_KEYS_MAX + 5);
-    driver.apply(Request::Put(PutRequest { key: kept.into(), ..PutRequest::default() }));
+    // A leftover key that is overwritten is detached from the lease and survives.
+    let rewritten_key = format!("k{:07}", LEASE_KEYS_MAX + 5);
+    driver.apply(Request::Put(PutRequest { key: rewritten_key.into(), ..PutRequest::default() }));
     assert!(driver.store.has_to_free().unwrap() && !free(&mut driver));
     assert!(!driver.store.has_leftovers(7).unwrap() && free(&mut driver));
     assert_eq!(count(&driver), 1);
@@ -66,42 +66,46 @@ fn lease_of_more_keys_than_one_command_deletes_ends_at_once_and_its_keys_follow(
 }
 
 #[test]
-fn range_is_cut_where_one_part_of_it_ends() {
+fn large_range_is_split_into_chunks() {
     let mut driver = Driver::newest();
     fill(&mut driver, 150_000, 0);
-    let cut = |range: &KeyRange| driver.store.cut(range).unwrap();
-    let first = cut(&KeyRange::prefix("k")).unwrap();
+    let chunk_end = |range: &KeyRange| driver.store.first_chunk_end(range).unwrap();
+    let first = chunk_end(&KeyRange::prefix("k")).unwrap();
     assert_eq!(first, "k0100000");
-    assert_eq!(cut(&KeyRange::new(first, "l")), None);
-    assert_eq!(cut(&KeyRange::From("k0060000".into())), None);
+    assert_eq!(chunk_end(&KeyRange::new(first, "l")), None);
+    assert_eq!(chunk_end(&KeyRange::From("k0060000".into())), None);
 }
 
 #[test]
-fn transaction_reads_the_first_records_of_a_range_of_any_size_and_deletes_large_values() {
+fn txn_limit_counts_only_returned_data() {
     let mut driver = Driver::newest();
     fill(&mut driver, 250_001, 0);
     let range = RangeRequest { key: "k".into(), range_end: "l".into(), limit: 2, ..Default::default() };
     let delete = DeleteRangeRequest { key: "m".into(), range_end: "n".into(), prev_kv: false };
     for number in 0..9 {
-        let (key, value) = (format!("m{number}").into(), vec![7; 8 << 20].into());
+        let key = format!("m{number}").into();
+        let value = vec![7; 8 << 20].into();
         driver.apply(Request::Put(PutRequest { key, value, ..PutRequest::default() }));
     }
     let ops = [Op::RequestRange(range), Op::RequestDeleteRange(delete)];
     let success = ops.map(|op| RequestOp { request: Some(op) }).into();
-    let done = driver.apply(Request::Txn(TxnRequest { success, ..TxnRequest::default() }));
-    let Outcome::Txn(mut done) = done else { panic!("{done:?}") };
-    let Some(Response::ResponseDeleteRange(deleted)) = done.responses.remove(1).response else { panic!() };
-    let Some(Response::ResponseRange(read)) = done.responses.remove(0).response else { panic!() };
+    let outcome = driver.apply(Request::Txn(TxnRequest { success, ..TxnRequest::default() }));
+    let Outcome::Txn(mut response) = outcome else { panic!("{outcome:?}") };
+    let Some(Response::ResponseDeleteRange(deleted)) = response.responses.remove(1).response else {
+        panic!()
+    };
+    let Some(Response::ResponseRange(read)) = response.responses.remove(0).response else { panic!() };
     assert_eq!((read.kvs.len(), read.count, deleted.deleted), (2, 250_001, 9));
 }
 
 #[test]
-fn first_format_refuses_what_its_replicas_do() {
+fn format_1_keeps_its_stricter_limits() {
     let mut driver = Driver::new();
     driver.grant(7);
     fill(&mut driver, LEASE_KEYS_MAX, 7);
     assert_eq!(driver.apply(put_with_lease("a", "1", 7)), refused(refusal::REQUEST_TOO_LARGE));
-    let (key, range_end) = ("k".into(), "l".into());
+    let key = "k".into();
+    let range_end = "l".into();
     let range = Op::RequestRange(RangeRequest { key, range_end, limit: 2, ..RangeRequest::default() });
     driver.put("k", "one more");
     let put = Op::RequestPut(PutRequest { key: "a".into(), ..PutRequest::default() });

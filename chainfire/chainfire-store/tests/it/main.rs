@@ -1,4 +1,4 @@
-//! The store over real folders: random commands against a model of etcd, and examples of each promise.
+//! Tests the store on disk: random commands against a model of etcd, and an example of each guarantee.
 
 #![expect(clippy::unwrap_used, clippy::panic, reason = "tests")]
 

@@ -1,4 +1,4 @@
-//! Random commands against the reference: every answer, every revision that can be read, every event.
+//! Runs random commands against the reference model, comparing every response, readable revision and event.
 
 use std::collections::BTreeMap;
 
@@ -28,15 +28,15 @@ use crate::{
 
 const LIMITS: EventLimits = EventLimits { revisions_max: usize::MAX, bytes_max: usize::MAX };
 
-/// What must be so.
+/// The expected state.
 struct Model {
     reference: Reference,
     epochs: BTreeMap<i64, u64>,
     term: u64,
 }
 
-fn outcome<T>(answer: Result<T, Refusal>, of: impl FnOnce(T) -> Outcome) -> Outcome {
-    answer.map_or_else(|refusal| Outcome::Refused(refusal.into()), of)
+fn outcome<T>(result: Result<T, Refusal>, to_outcome: impl FnOnce(T) -> Outcome) -> Outcome {
+    result.map_or_else(|refusal| Outcome::Refused(refusal.into()), to_outcome)
 }
 
 impl Model {
@@ -48,30 +48,31 @@ impl Model {
         Outcome::Done(self.reference.revision())
     }
 
-    /// The command of a step at this place in the log, and what must come of it, if that is known.
-    fn take(&mut self, step: &Step, index: u64) -> Option<(Request, Option<Outcome>)> {
+    /// Applies a step to the model at log `index`. Returns its command and, if predictable, the expected
+    /// outcome.
+    fn apply_step(&mut self, step: &Step, index: u64) -> Option<(Request, Option<Outcome>)> {
         Some(match step.clone() {
             Step::Put(put) => {
-                let answer = outcome(self.reference.put(&put), Outcome::Put);
-                (Request::Put(put), Some(answer))
+                let expected = outcome(self.reference.put(&put), Outcome::Put);
+                (Request::Put(put), Some(expected))
             }
             Step::Delete(delete) => {
-                let answer = Outcome::DeleteRange(self.reference.delete(&delete));
-                (Request::DeleteRange(delete), Some(answer))
+                let expected = Outcome::DeleteRange(self.reference.delete(&delete));
+                (Request::DeleteRange(delete), Some(expected))
             }
             Step::Txn(txn) => {
-                let answer = outcome(self.reference.txn(&txn), Outcome::Txn);
-                (Request::Txn(txn), Some(answer))
+                let expected = outcome(self.reference.txn(&txn), Outcome::Txn);
+                (Request::Txn(txn), Some(expected))
             }
             Step::Compact(back) => self.compact(self.reference.revision() - back),
             Step::Free => (Request::Free(Free {}), None),
             Step::Grant(id) => self.grant(id, index),
             Step::Revoke(id) => {
-                let known = self.reference.leases.contains(&id);
+                let exists = self.reference.leases.contains(&id);
                 self.reference.revoke(id);
-                let answer =
-                    if known { self.done() } else { Outcome::Refused(refusal::LEASE_NOT_FOUND.into()) };
-                (Request::LeaseRevoke(LeaseRevokeRequest { id }), Some(answer))
+                let expected =
+                    if exists { self.done() } else { Outcome::Refused(refusal::LEASE_NOT_FOUND.into()) };
+                (Request::LeaseRevoke(LeaseRevokeRequest { id }), Some(expected))
             }
             Step::Expire(id, term, epoch) => self.expire(id, term, epoch),
             Step::BeginTerm => {
@@ -83,7 +84,7 @@ impl Model {
     }
 
     fn compact(&mut self, revision: i64) -> (Request, Option<Outcome>) {
-        let answer = if revision <= self.reference.compacted {
+        let expected = if revision <= self.reference.compacted {
             Outcome::Refused(refusal::COMPACTED.into())
         } else if revision > self.reference.revision() {
             Outcome::Refused(refusal::FUTURE_REVISION.into())
@@ -91,11 +92,11 @@ impl Model {
             self.reference.compacted = revision;
             self.done()
         };
-        (Request::Compaction(CompactionRequest { revision, physical: false }), Some(answer))
+        (Request::Compaction(CompactionRequest { revision, physical: false }), Some(expected))
     }
 
     fn grant(&mut self, id: i64, index: u64) -> (Request, Option<Outcome>) {
-        let answer = if id == 0 {
+        let expected = if id == 0 {
             Outcome::Refused(refusal::LEASE_NOT_FOUND.into())
         } else if !self.reference.leases.insert(id) {
             Outcome::Refused(refusal::LEASE_EXISTS.into())
@@ -104,36 +105,39 @@ impl Model {
             let header = self.reference.range(&RangeRequest::default()).unwrap().header;
             Outcome::LeaseGrant(LeaseGrantResponse { header, id, ttl: 7, error: String::new() })
         };
-        (Request::LeaseGrant(LeaseGrantRequest { id, ttl: 7 }), Some(answer))
+        (Request::LeaseGrant(LeaseGrantRequest { id, ttl: 7 }), Some(expected))
     }
 
     fn expire(&mut self, id: i64, term: bool, epoch: bool) -> (Request, Option<Outcome>) {
-        let right = self.epochs.get(&id).copied().unwrap_or_default();
-        let lease = LeaseEpoch { id, epoch: if epoch { right } else { right + 1 } };
-        let ends = term && epoch && self.reference.leases.contains(&id);
-        let ids = if ends { vec![id] } else { Vec::new() };
-        if ends {
+        let current_epoch = self.epochs.get(&id).copied().unwrap_or_default();
+        let lease = LeaseEpoch { id, epoch: if epoch { current_epoch } else { current_epoch + 1 } };
+        let expires = term && epoch && self.reference.leases.contains(&id);
+        let ids = if expires { vec![id] } else { Vec::new() };
+        if expires {
             self.reference.revoke(id);
         }
-        let answer = Outcome::Expired(LeasesExpired { ids, revision: self.reference.revision() });
+        let expected = Outcome::Expired(LeasesExpired { ids, revision: self.reference.revision() });
         let term = if term { self.term } else { self.term + 1 };
-        (Request::LeaseExpire(LeaseExpire { term, leases: vec![lease] }), Some(answer))
+        (Request::LeaseExpire(LeaseExpire { term, leases: vec![lease] }), Some(expected))
     }
 
-    /// Does the steps and compares the answers; `log` gets the commands.
-    fn play(&mut self, mut driver: Driver, steps: Vec<Step>, log: &mut Vec<Bytes>) -> Driver {
+    /// Runs the steps and compares the outcomes. Appends the commands to `log`.
+    fn run_steps(&mut self, mut driver: Driver, steps: Vec<Step>, log: &mut Vec<Bytes>) -> Driver {
         for step in steps {
             match &step {
                 Step::Restart => driver = driver.restart(),
                 Step::Range(range) => {
-                    same(driver.store.range(&Caller::default(), range), self.reference.range(range));
+                    assert_same_result(
+                        driver.store.range(&Caller::default(), range),
+                        self.reference.range(range),
+                    );
                 }
                 step => {
-                    let (request, expected) = self.take(step, driver.index + 1).unwrap();
+                    let (request, expected) = self.apply_step(step, driver.index + 1).unwrap();
                     let command = encode(&Caller::default(), request);
-                    let found = driver.apply_all(std::slice::from_ref(&command)).remove(0);
+                    let actual = driver.apply_all(std::slice::from_ref(&command)).remove(0);
                     if let Some(expected) = expected {
-                        assert_eq!(found, expected, "{step:?}");
+                        assert_eq!(actual, expected, "{step:?}");
                     }
                     log.push(command);
                 }
@@ -171,7 +175,7 @@ impl Model {
                 revision,
                 ..RangeRequest::default()
             };
-            same(store.range(&Caller::default(), &all), reference.range(&all));
+            assert_same_result(store.range(&Caller::default(), &all), reference.range(&all));
         }
         self.check_events(store);
     }
@@ -183,12 +187,13 @@ impl Model {
                 assert!(matches!(events, Err(StoreError::Refused(refusal)) if refusal == refusal::COMPACTED));
                 continue;
             }
-            let (events, mut next) = (events.unwrap(), from.max(2));
+            let events = events.unwrap();
+            let mut next = from.max(2);
             for revision in &events.revisions {
                 assert_eq!(revision.revision, next);
-                let moment = &self.reference.moments[usize::try_from(next).unwrap()];
-                let found: Vec<Change> = revision.events.iter().map(|event| change(store, event)).collect();
-                assert_eq!(found, moment.changes);
+                let expected_revision = &self.reference.history[usize::try_from(next).unwrap()];
+                let actual: Vec<Change> = revision.events.iter().map(|event| change(store, event)).collect();
+                assert_eq!(actual, expected_revision.changes);
                 next += 1;
             }
             assert_eq!(next, self.reference.revision() + 1);
@@ -197,15 +202,18 @@ impl Model {
 }
 
 fn change(store: &Store, event: &chainfire_store::StoreEvent) -> Change {
-    let before: Option<KeyValue> = store.previous(event).unwrap();
+    let previous: Option<KeyValue> = store.previous(event).unwrap();
     let kv = (event.kind == EventType::Put).then(|| event.kv.clone());
-    assert_eq!(event.previous_revision, before.as_ref().map_or(0, |before| before.mod_revision));
-    (event.kv.key.clone(), kv, before)
+    assert_eq!(event.previous_revision, previous.as_ref().map_or(0, |previous| previous.mod_revision));
+    (event.kv.key.clone(), kv, previous)
 }
 
-fn same<T: PartialEq + std::fmt::Debug>(found: Result<T, StoreError>, expected: Result<T, Refusal>) {
-    match found {
-        Ok(found) => assert_eq!(Ok(found), expected),
+fn assert_same_result<T: PartialEq + std::fmt::Debug>(
+    actual: Result<T, StoreError>,
+    expected: Result<T, Refusal>,
+) {
+    match actual {
+        Ok(actual) => assert_eq!(Ok(actual), expected),
         Err(StoreError::Refused(refusal)) => assert_eq!(Err(refusal), expected),
         Err(other) => panic!("{other}"),
     }
@@ -215,46 +223,49 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(photon_testkit::cases(16, 64)))]
 
     #[test]
-    fn store_answers_and_remembers_as_etcd_does(
+    fn store_matches_etcd_model(
         steps in prop::collection::vec(step(), 1..40),
-        asked in prop::collection::vec(range(), 10),
-        asked_together in prop::collection::vec(txn(), 10),
-        runs in prop::collection::vec(1..6_usize, 40),
+        ranges in prop::collection::vec(range(), 10),
+        txns in prop::collection::vec(txn(), 10),
+        batch_sizes in prop::collection::vec(1..6_usize, 40),
         later in prop::collection::vec(step(), 0..10),
         is_newest: bool,
     ) {
         let new = if is_newest { Driver::newest } else { Driver::new };
-        let (mut driver, mut model, mut log) = (new(), Model::new(), Vec::new());
-        driver = model.play(driver, steps, &mut log);
+        let mut driver = new();
+        let mut model = Model::new();
+        let mut log = Vec::new();
+        driver = model.run_steps(driver, steps, &mut log);
         model.check(&driver.store);
-        for range in asked {
-            same(driver.store.range(&Caller::default(), &range), model.reference.range(&range));
+        for range in ranges {
+            assert_same_result(driver.store.range(&Caller::default(), &range), model.reference.range(&range));
         }
-        for txn in asked_together.iter().filter(|txn| is_read_only(txn)) {
-            same(driver.store.read_txn(&Caller::default(), txn), model.reference.txn(txn));
+        for txn in txns.iter().filter(|txn| is_read_only(txn)) {
+            assert_same_result(driver.store.read_txn(&Caller::default(), txn), model.reference.txn(txn));
         }
-        in_runs_it_is_the_same(&driver, new(), &log, &runs);
+        assert_batching_is_irrelevant(&driver, new(), &log, &batch_sizes);
         let copy = driver.copy();
         model.term = 0;
         model.epochs = copy.store.leases(None, 100).unwrap().iter().map(|lease| (lease.id, lease.epoch)).collect();
         model.check(&copy.store);
-        let copy = model.play(copy, later, &mut Vec::new());
+        let copy = model.run_steps(copy, later, &mut Vec::new());
         model.check(&copy.store);
     }
 }
 
-/// Other replicas apply in other runs; what comes of it must be the same to the last bit.
-fn in_runs_it_is_the_same(driver: &Driver, mut other: Driver, log: &[Bytes], runs: &[usize]) {
+/// Replicas batch entries differently, and must still reach identical state.
+fn assert_batching_is_irrelevant(driver: &Driver, mut other: Driver, log: &[Bytes], batch_sizes: &[usize]) {
     let mut rest = log;
-    for run in runs {
-        let (now, later) = rest.split_at(rest.len().min(*run));
-        other.apply_all(now);
+    for size in batch_sizes {
+        let (batch, later) = rest.split_at(rest.len().min(*size));
+        other.apply_all(batch);
         rest = later;
     }
     other.apply_all(rest);
-    let (one, two) = (&driver.store, &other.store);
+    let left = &driver.store;
+    let right = &other.store;
     if !log.is_empty() {
-        assert_eq!(one.region().state_hash().unwrap(), two.region().state_hash().unwrap());
+        assert_eq!(left.region().state_hash().unwrap(), right.region().state_hash().unwrap());
     }
-    assert_eq!(one.hash_kv(0).unwrap(), two.hash_kv(0).unwrap());
+    assert_eq!(left.hash_kv(0).unwrap(), right.hash_kv(0).unwrap());
 }

@@ -1,4 +1,4 @@
-//! Random requests about few keys, so that they meet.
+//! Strategies for random requests over a small key set, so that requests collide.
 
 use bytes::Bytes;
 use chainfire_proto::etcdserverpb::{
@@ -7,21 +7,21 @@ use chainfire_proto::etcdserverpb::{
 };
 use proptest::prelude::*;
 
-/// Leases that may be granted.
+/// The lease IDs in use.
 pub(crate) const LEASES: std::ops::Range<i64> = -1..3;
 
-/// What happens to the store.
+/// One step of a random test.
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     Put(PutRequest),
     Delete(DeleteRangeRequest),
     Txn(TxnRequest),
-    /// So many revisions back.
+    /// Compacts to this number of revisions before the current one.
     Compact(i64),
     Free,
     Grant(i64),
     Revoke(i64),
-    /// Whether the term and the epoch are the right ones.
+    /// The lease ID, and whether the term and the epoch are current.
     Expire(i64, bool, bool),
     BeginTerm,
     Range(RangeRequest),

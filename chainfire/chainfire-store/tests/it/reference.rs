@@ -1,4 +1,4 @@
-//! etcd's store as one would write it if nothing had to be fast, small or kept: whole maps for each revision.
+//! A naive reference model of etcd's store, with a full in-memory map for each revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,20 +19,20 @@ use chainfire_store::refusal::{self, Refusal};
 
 pub(crate) type State = BTreeMap<Bytes, KeyValue>;
 
-/// Key, what it became, and what it was.
+/// A key, its new record and its previous record.
 pub(crate) type Change = (Bytes, Option<KeyValue>, Option<KeyValue>);
 
-/// The records at a revision, and what it did.
+/// The records at a revision and that revision's changes.
 #[derive(Clone, Default)]
-pub(crate) struct Moment {
+pub(crate) struct RevisionState {
     pub(crate) state: State,
     pub(crate) changes: Vec<Change>,
 }
 
-/// An etcd.
+/// The model of an etcd store.
 pub(crate) struct Reference {
-    /// For each revision, from 0, which never is.
-    pub(crate) moments: Vec<Moment>,
+    /// Indexed by revision. Index 0 is a placeholder.
+    pub(crate) history: Vec<RevisionState>,
     pub(crate) compacted: i64,
     pub(crate) leases: BTreeSet<i64>,
 }
@@ -45,48 +45,48 @@ fn range_of(key: &Bytes, range_end: &Bytes) -> KeyRange {
     KeyRange::new(key.clone(), range_end.clone())
 }
 
-fn inside<'s>(state: &'s State, range: &'s KeyRange) -> impl Iterator<Item = &'s KeyValue> {
+fn records_in<'s>(state: &'s State, range: &'s KeyRange) -> impl Iterator<Item = &'s KeyValue> {
     state.values().filter(|kv| range.contains(&kv.key))
 }
 
 impl Reference {
     pub(crate) fn new() -> Self {
-        Self { moments: vec![Moment::default(); 2], compacted: 0, leases: BTreeSet::new() }
+        Self { history: vec![RevisionState::default(); 2], compacted: 0, leases: BTreeSet::new() }
     }
 
     pub(crate) fn revision(&self) -> i64 {
-        i64::try_from(self.moments.len()).unwrap() - 1
+        i64::try_from(self.history.len()).unwrap() - 1
     }
 
-    pub(crate) fn now(&self) -> &State {
-        &self.moments.last().unwrap().state
+    pub(crate) fn current_state(&self) -> &State {
+        &self.history.last().unwrap().state
     }
 
-    /// Keys that go with a lease.
+    /// The keys attached to a lease.
     pub(crate) fn keys_of(&self, lease: i64) -> Vec<Bytes> {
-        self.now().values().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
+        self.current_state().values().filter(|kv| kv.lease == lease).map(|kv| kv.key.clone()).collect()
     }
 
-    fn begin(&self) -> Moment {
-        Moment { state: self.now().clone(), changes: Vec::new() }
+    fn begin(&self) -> RevisionState {
+        RevisionState { state: self.current_state().clone(), changes: Vec::new() }
     }
 
-    fn finish(&mut self, moment: Moment) {
-        if !moment.changes.is_empty() {
-            self.moments.push(moment);
+    fn finish(&mut self, pending: RevisionState) {
+        if !pending.changes.is_empty() {
+            self.history.push(pending);
         }
     }
 
     pub(crate) fn put(&mut self, put: &PutRequest) -> Result<PutResponse, Refusal> {
         self.can_put(put)?;
-        let mut moment = self.begin();
-        let response = self.do_put(&mut moment, put);
-        self.finish(moment);
+        let mut pending = self.begin();
+        let response = self.do_put(&mut pending, put);
+        self.finish(pending);
         Ok(response)
     }
 
     fn can_put(&self, put: &PutRequest) -> Result<(), Refusal> {
-        if (put.ignore_value || put.ignore_lease) && !self.now().contains_key(&put.key) {
+        if (put.ignore_value || put.ignore_lease) && !self.current_state().contains_key(&put.key) {
             return Err(refusal::KEY_NOT_FOUND);
         }
         if put.lease != 0 && !self.leases.contains(&put.lease) {
@@ -96,10 +96,10 @@ impl Reference {
         }
     }
 
-    fn do_put(&self, moment: &mut Moment, put: &PutRequest) -> PutResponse {
+    fn do_put(&self, pending: &mut RevisionState, put: &PutRequest) -> PutResponse {
         let revision = self.revision() + 1;
-        let before = moment.state.get(&put.key).cloned();
-        let old = before.clone().unwrap_or(KeyValue { create_revision: revision, ..KeyValue::default() });
+        let previous = pending.state.get(&put.key).cloned();
+        let old = previous.clone().unwrap_or(KeyValue { create_revision: revision, ..KeyValue::default() });
         let kv = KeyValue {
             key: put.key.clone(),
             create_revision: old.create_revision,
@@ -108,55 +108,60 @@ impl Reference {
             value: if put.ignore_value { old.value } else { put.value.clone() },
             lease: if put.ignore_lease { old.lease } else { put.lease },
         };
-        moment.state.insert(put.key.clone(), kv.clone());
-        moment.changes.push((put.key.clone(), Some(kv), before.clone()));
-        PutResponse { header: header(revision), prev_kv: before.filter(|_| put.prev_kv) }
+        pending.state.insert(put.key.clone(), kv.clone());
+        pending.changes.push((put.key.clone(), Some(kv), previous.clone()));
+        PutResponse { header: header(revision), prev_kv: previous.filter(|_| put.prev_kv) }
     }
 
     pub(crate) fn delete(&mut self, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
-        let mut moment = self.begin();
-        let response = self.do_delete(&mut moment, delete);
-        self.finish(moment);
+        let mut pending = self.begin();
+        let response = self.do_delete(&mut pending, delete);
+        self.finish(pending);
         response
     }
 
-    fn do_delete(&self, moment: &mut Moment, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
+    fn do_delete(&self, pending: &mut RevisionState, delete: &DeleteRangeRequest) -> DeleteRangeResponse {
         let range = range_of(&delete.key, &delete.range_end);
-        let gone: Vec<KeyValue> = inside(&moment.state, &range).cloned().collect();
-        for kv in &gone {
-            moment.state.remove(&kv.key);
-            moment.changes.push((kv.key.clone(), None, Some(kv.clone())));
+        let removed: Vec<KeyValue> = records_in(&pending.state, &range).cloned().collect();
+        for kv in &removed {
+            pending.state.remove(&kv.key);
+            pending.changes.push((kv.key.clone(), None, Some(kv.clone())));
         }
-        let deleted = i64::try_from(gone.len()).unwrap();
-        let reached = self.revision() + i64::from(!moment.changes.is_empty());
+        let deleted = i64::try_from(removed.len()).unwrap();
+        let current_revision = self.revision() + i64::from(!pending.changes.is_empty());
         DeleteRangeResponse {
-            header: header(reached),
+            header: header(current_revision),
             deleted,
-            prev_kvs: if delete.prev_kv { gone } else { Vec::new() },
+            prev_kvs: if delete.prev_kv { removed } else { Vec::new() },
         }
     }
 
     pub(crate) fn range(&self, range: &RangeRequest) -> Result<RangeResponse, Refusal> {
-        self.range_in(self.now(), self.revision(), range)
+        self.range_in(self.current_state(), self.revision(), range)
     }
 
-    fn range_in(&self, now: &State, revision: i64, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
+    fn range_in(
+        &self,
+        current: &State,
+        revision: i64,
+        request: &RangeRequest,
+    ) -> Result<RangeResponse, Refusal> {
         let state = match request.revision {
-            ..=0 => now,
+            ..=0 => current,
             future if future > self.revision() => return Err(refusal::FUTURE_REVISION),
             old if old < self.compacted => return Err(refusal::COMPACTED),
-            old => &self.moments[usize::try_from(old).unwrap()].state,
+            old => &self.history[usize::try_from(old).unwrap()].state,
         };
         let range = range_of(&request.key, &request.range_end);
-        let mut kvs: Vec<KeyValue> = inside(state, &range).cloned().collect();
+        let mut kvs: Vec<KeyValue> = records_in(state, &range).cloned().collect();
         let count = i64::try_from(kvs.len()).unwrap();
-        let bounded =
+        let in_bounds =
             |number: i64, min: i64, max: i64| (min == 0 || min <= number) && (max == 0 || number <= max);
         kvs.retain(|kv| {
-            bounded(kv.mod_revision, request.min_mod_revision, request.max_mod_revision)
-                && bounded(kv.create_revision, request.min_create_revision, request.max_create_revision)
+            in_bounds(kv.mod_revision, request.min_mod_revision, request.max_mod_revision)
+                && in_bounds(kv.create_revision, request.min_create_revision, request.max_create_revision)
         });
-        // Records that are alike stay in the order of keys, either way.
+        // Ties stay in ascending key order in both sort directions.
         if request.sort_order() == SortOrder::Descend {
             kvs.reverse();
         }
@@ -183,9 +188,9 @@ impl Reference {
         writes(&txn.success)?;
         writes(&txn.failure)?;
         self.can_txn(txn)?;
-        let mut moment = self.begin();
-        let response = self.do_txn(&mut moment, txn)?;
-        self.finish(moment);
+        let mut pending = self.begin();
+        let response = self.do_txn(&mut pending, txn)?;
+        self.finish(pending);
         Ok(TxnResponse { header: header(self.revision()), ..response })
     }
 
@@ -202,21 +207,21 @@ impl Reference {
         })
     }
 
-    fn do_txn(&self, moment: &mut Moment, txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
+    fn do_txn(&self, pending: &mut RevisionState, txn: &TxnRequest) -> Result<TxnResponse, Refusal> {
         let succeeded = txn.compare.iter().all(|compare| self.holds(compare));
         let mut responses = Vec::new();
         for op in self.branch(txn) {
             let response = match op.request.as_ref().unwrap() {
-                Op::RequestPut(put) => Response::ResponsePut(self.do_put(moment, put)),
+                Op::RequestPut(put) => Response::ResponsePut(self.do_put(pending, put)),
                 Op::RequestRange(range) => {
-                    let reached = self.revision() + i64::from(!moment.changes.is_empty());
-                    Response::ResponseRange(self.range_in(&moment.state, reached, range)?)
+                    let current_revision = self.revision() + i64::from(!pending.changes.is_empty());
+                    Response::ResponseRange(self.range_in(&pending.state, current_revision, range)?)
                 }
                 Op::RequestDeleteRange(delete) => {
-                    Response::ResponseDeleteRange(self.do_delete(moment, delete))
+                    Response::ResponseDeleteRange(self.do_delete(pending, delete))
                 }
                 Op::RequestTxn(txn) => {
-                    let nested = self.do_txn(moment, txn)?;
+                    let nested = self.do_txn(pending, txn)?;
                     Response::ResponseTxn(TxnResponse { header: header(0), ..nested })
                 }
             };
@@ -227,24 +232,24 @@ impl Reference {
 
     fn holds(&self, compare: &Compare) -> bool {
         let range = range_of(&compare.key, &compare.range_end);
-        let mut found = inside(self.now(), &range).peekable();
-        if found.peek().is_none() {
+        let mut records = records_in(self.current_state(), &range).peekable();
+        if records.peek().is_none() {
             return compare.target() != CompareTarget::Value && holds_for(compare, &KeyValue::default());
         }
-        found.all(|kv| holds_for(compare, kv))
+        records.all(|kv| holds_for(compare, kv))
     }
 
-    /// Ends a lease, if there is such a one.
+    /// Revokes a lease if it exists.
     pub(crate) fn revoke(&mut self, lease: i64) {
         if !self.leases.remove(&lease) {
             return;
         }
-        let mut moment = self.begin();
+        let mut pending = self.begin();
         for key in self.keys_of(lease) {
-            let before = moment.state.remove(&key);
-            moment.changes.push((key, None, before));
+            let previous = pending.state.remove(&key);
+            pending.changes.push((key, None, previous));
         }
-        self.finish(moment);
+        self.finish(pending);
     }
 }
 
@@ -264,24 +269,26 @@ fn holds_for(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Keys that operations put, and ranges that they delete; no two operations may touch a key that one of them puts.
+/// Collects the put keys and deleted ranges. Fails if two operations touch a key that one of them puts.
 fn writes(ops: &[RequestOp]) -> Result<(Vec<Bytes>, Vec<KeyRange>), Refusal> {
-    let (mut puts, mut deletes): (Vec<Bytes>, Vec<KeyRange>) = (Vec::new(), Vec::new());
+    let mut puts: Vec<Bytes> = Vec::new();
+    let mut deletes: Vec<KeyRange> = Vec::new();
     for op in ops {
         let (own_puts, own_deletes) = match op.request.as_ref().unwrap() {
             Op::RequestPut(put) => (vec![put.key.clone()], Vec::new()),
             Op::RequestDeleteRange(delete) => (Vec::new(), vec![range_of(&delete.key, &delete.range_end)]),
             Op::RequestRange(_) => continue,
             Op::RequestTxn(txn) => {
-                let (then, otherwise) = (writes(&txn.success)?, writes(&txn.failure)?);
+                let then = writes(&txn.success)?;
+                let otherwise = writes(&txn.failure)?;
                 ([then.0, otherwise.0].concat(), [then.1, otherwise.1].concat())
             }
         };
-        let met = |keys: &[Bytes], ranges: &[KeyRange]| {
+        let overlaps = |keys: &[Bytes], ranges: &[KeyRange]| {
             keys.iter().any(|key| ranges.iter().any(|range| range.contains(key)))
         };
-        let twice = own_puts.iter().any(|key| puts.contains(key));
-        if twice || met(&own_puts, &deletes) || met(&puts, &own_deletes) {
+        let is_duplicate = own_puts.iter().any(|key| puts.contains(key));
+        if is_duplicate || overlaps(&own_puts, &deletes) || overlaps(&puts, &own_deletes) {
             return Err(refusal::DUPLICATE_KEY);
         }
         puts.extend(own_puts);

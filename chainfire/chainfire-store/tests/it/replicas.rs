@@ -1,4 +1,4 @@
-//! What other replicas get: entries a second time, and whole states.
+//! Replication: replayed entries and snapshot installation.
 
 use chainfire_proto::etcdserverpb::AuthUserAddRequest;
 use chainfire_store::{
@@ -9,7 +9,7 @@ use flaredb_engine::{Applied, Entry};
 
 use crate::driver::{Driver, encode, put, put_with_lease};
 
-/// A store with some of everything.
+/// A store with keys, history, a lease and a user.
 fn filled() -> Driver {
     let mut driver = Driver::new();
     driver.apply(Request::BeginTerm(BeginTerm { term: 3 }));
@@ -21,21 +21,22 @@ fn filled() -> Driver {
     driver
 }
 
-fn same(one: &Store, two: &Store) {
-    assert_eq!(one.region().state_hash().unwrap(), two.region().state_hash().unwrap());
-    assert_eq!(one.region().applied(), two.region().applied());
-    assert_eq!(one.hash_kv(0).unwrap(), two.hash_kv(0).unwrap());
-    assert_eq!(one.revision(), two.revision());
-    assert_eq!(one.lease(7).unwrap(), two.lease(7).unwrap());
-    assert!(one.auth().unwrap().users().eq(two.auth().unwrap().users()));
+fn assert_same_state(left: &Store, right: &Store) {
+    assert_eq!(left.region().state_hash().unwrap(), right.region().state_hash().unwrap());
+    assert_eq!(left.region().applied(), right.region().applied());
+    assert_eq!(left.hash_kv(0).unwrap(), right.hash_kv(0).unwrap());
+    assert_eq!(left.revision(), right.revision());
+    assert_eq!(left.lease(7).unwrap(), right.lease(7).unwrap());
+    assert!(left.auth().unwrap().users().eq(right.auth().unwrap().users()));
 }
 
-/// Brings the whole state of one store to another.
-fn install(from: &Store, to: &Store) {
-    let snapshot = from.region().snapshot().unwrap();
-    let (mut install, mut cursor) = (to.region().install().unwrap(), Some(Vec::new()));
-    while let Some(at) = cursor {
-        let chunk = snapshot.read(&at, 64).unwrap();
+/// Installs a snapshot of `source` into `target`.
+fn install(source: &Store, target: &Store) {
+    let snapshot = source.region().snapshot().unwrap();
+    let mut install = target.region().install().unwrap();
+    let mut cursor = Some(Vec::new());
+    while let Some(position) = cursor {
+        let chunk = snapshot.read(&position, 64).unwrap();
         install.write(&chunk.data).unwrap();
         cursor = chunk.next;
     }
@@ -43,43 +44,46 @@ fn install(from: &Store, to: &Store) {
 }
 
 #[test]
-fn snapshot_brings_everything() {
-    let (from, mut to) = (filled(), Driver::new());
-    to.put("other", "1");
-    to.apply(Request::UserAdd(AuthUserAddRequest { name: "bob".to_owned(), ..Default::default() }));
-    assert!(to.store.auth().unwrap().users().eq(["bob"]));
-    install(&from.store, &to.store);
-    same(&from.store, &to.store);
-    assert!(to.get("other").is_none());
-    let to = to.restart();
-    same(&from.store, &to.store);
+fn snapshot_replaces_all_state() {
+    let source = filled();
+    let mut target = Driver::new();
+    target.put("other", "1");
+    target.apply(Request::UserAdd(AuthUserAddRequest { name: "bob".to_owned(), ..Default::default() }));
+    assert!(target.store.auth().unwrap().users().eq(["bob"]));
+    install(&source.store, &target.store);
+    assert_same_state(&source.store, &target.store);
+    assert!(target.get("other").is_none());
+    let target = target.restart();
+    assert_same_state(&source.store, &target.store);
 }
 
 #[test]
-fn replica_that_got_a_snapshot_goes_on_as_the_others_do() {
-    let (mut from, mut to) = (filled(), Driver::new());
-    install(&from.store, &to.store);
-    to.index = from.index;
-    for driver in [&mut from, &mut to] {
+fn replicas_stay_identical_after_snapshot_install() {
+    let mut source = filled();
+    let mut target = Driver::new();
+    install(&source.store, &target.store);
+    target.index = source.index;
+    for driver in [&mut source, &mut target] {
         driver.put("b", "3");
         driver.apply(put_with_lease("c", "1", 7));
     }
-    same(&from.store, &to.store);
+    assert_same_state(&source.store, &target.store);
 }
 
 #[test]
-fn entries_that_come_again_after_a_crash_are_applied_once() {
+fn replayed_entries_are_applied_once() {
     let mut driver = filled();
     driver.store.region().flush().unwrap();
     let flushed = driver.index;
     driver.put("b", "3");
     driver.grant(8);
-    let (revision, hash) = (driver.store.revision(), driver.store.region().state_hash().unwrap());
-    // What was not flushed is gone, and comes again with what was.
+    let revision = driver.store.revision();
+    let hash = driver.store.region().state_hash().unwrap();
+    // Unflushed entries are lost, and are replayed together with some that were flushed.
     drop(driver.store);
-    driver.store = crate::driver::open(driver.folder.path());
-    let lost = driver.store.region().applied().index;
-    assert!(lost >= flushed, "{lost}");
+    driver.store = crate::driver::open(driver.dir.path());
+    let recovered_index = driver.store.region().applied().index;
+    assert!(recovered_index >= flushed, "{recovered_index}");
     let commands = [
         encode(&Caller::default(), put("b", "2")),
         encode(
@@ -95,26 +99,27 @@ fn entries_that_come_again_after_a_crash_are_applied_once() {
     let entries: Vec<_> =
         (5..).zip(&commands).map(|(index, command)| Entry { index, command: Some(command) }).collect();
     let applied = Applied { index: driver.index, host: "host".into() };
-    let answers = driver.store.apply(&entries, applied).unwrap();
-    let answered: Vec<bool> = answers.iter().map(|answer| !answer.is_empty()).collect();
-    assert_eq!(answered, (5..9).map(|index| index > lost).collect::<Vec<_>>());
+    let outcomes = driver.store.apply(&entries, applied).unwrap();
+    let was_applied: Vec<bool> = outcomes.iter().map(|outcome| !outcome.is_empty()).collect();
+    assert_eq!(was_applied, (5..9).map(|index| index > recovered_index).collect::<Vec<_>>());
     assert_eq!((driver.store.revision(), driver.store.region().state_hash().unwrap()), (revision, hash));
 }
 
 #[test]
-fn watchers_are_told_of_changes_and_of_installations() {
+fn listener_fires_on_apply_and_install() {
     use std::sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     };
-    let (from, mut to) = (filled(), Driver::new());
-    let told = Arc::new(AtomicU64::new(0));
-    let count = Arc::clone(&told);
-    to.store.set_listener(Box::new(move || {
+    let source = filled();
+    let mut target = Driver::new();
+    let notifications = Arc::new(AtomicU64::new(0));
+    let count = Arc::clone(&notifications);
+    target.store.set_listener(Box::new(move || {
         count.fetch_add(1, Ordering::Relaxed);
     }));
-    to.put("a", "1");
-    assert_eq!(told.load(Ordering::Relaxed), 1);
-    install(&from.store, &to.store);
-    assert_eq!(told.load(Ordering::Relaxed), 2);
+    target.put("a", "1");
+    assert_eq!(notifications.load(Ordering::Relaxed), 1);
+    install(&source.store, &target.store);
+    assert_eq!(notifications.load(Ordering::Relaxed), 2);
 }

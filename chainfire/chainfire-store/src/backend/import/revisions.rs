@@ -1,7 +1,7 @@
-//! The rows of keys, a revision at a time.
+//! Imports the key bucket, one revision at a time.
 //!
-//! etcd lets some transactions through that change a key twice. Here a revision changes a key once, so its rows wait for each
-//! other, and the last one of a key counts.
+//! etcd allows some transactions that change a key twice, whereas ChainFire has one change per key and
+//! revision. A revision's rows are therefore buffered, and the last one for each key wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,136 +11,145 @@ use flaredb_engine::Revision;
 
 use super::{ImportError, decode};
 use crate::{
-    apply::Work,
-    backend::{Bucket, Change},
+    apply::ApplyContext,
+    backend::{Bucket, RevisionKey},
     number::{signed, unsigned},
-    record::{Before, Header},
+    record::{ExistingRecord, Header},
     store::FIRST_REVISION,
 };
 
-/// Revisions behind what is compacted that may be missing: etcd leaves none out, and whoever follows history looks for
-/// each.
+/// Maximum number of missing revisions after the compaction point. etcd skips none, and history readers look
+/// up each one.
 const HOLES_MAX: u64 = 1 << 20;
-/// Rows of a revision that wait for each other. etcd deletes ranges of any size at one revision.
+/// Maximum number of buffered rows. etcd can delete a range of any size at one revision.
 const ROWS_MAX: usize = 10_000;
 
 fn damaged(what: &'static str) -> ImportError {
     ImportError::Row { bucket: Bucket::Key, what }
 }
 
-/// How far the revisions are.
+/// The state of the key import.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// The one whose rows are coming.
-    open: Option<Open>,
+pub(super) struct KeyImporter {
+    /// The revision currently being imported.
+    open: Option<OpenRevision>,
     holes: u64,
 }
 
-/// A revision whose rows are coming.
 #[derive(Debug)]
-struct Open {
+struct OpenRevision {
     revision: Revision,
-    /// Those that are not written yet: what became of a key, and whether it was deleted.
-    waiting: Vec<(KeyValue, bool)>,
+    /// Buffered rows, each with its tombstone flag.
+    pending: Vec<(KeyValue, bool)>,
 }
 
-impl Progress {
-    /// Takes the next row.
+impl KeyImporter {
+    /// Imports the next row of the key bucket.
     pub(super) fn row(
         &mut self,
-        work: &mut Work<'_, '_>,
+        context: &mut ApplyContext<'_, '_>,
         key: &Bytes,
         value: &Bytes,
     ) -> Result<(), ImportError> {
-        let change = Change::decode(key).ok_or_else(|| damaged("its revision"))?;
-        // `etcdutl snapshot restore --bump-revision` makes one, so that the store goes on there.
-        if value.is_empty() && !change.deletes {
-            return self.pass(work, change.revision);
+        let revision_key = RevisionKey::decode(key).ok_or_else(|| damaged("its revision"))?;
+        // `etcdutl snapshot restore --bump-revision` writes an empty row to advance the revision.
+        if value.is_empty() && !revision_key.is_tombstone {
+            return self.skip_empty_revision(context, revision_key.revision);
         }
         let kv: KeyValue = decode(Bucket::Key, value)?;
         if kv.key.is_empty() {
             return Err(damaged("there is no key"));
         }
-        if !change.deletes
-            && (unsigned(kv.mod_revision) != change.revision || kv.create_revision > kv.mod_revision)
+        if !revision_key.is_tombstone
+            && (unsigned(kv.mod_revision) != revision_key.revision || kv.create_revision > kv.mod_revision)
         {
             return Err(damaged("the record is of another revision"));
         }
-        let open = self.revision(work, change.revision)?;
-        open.waiting.push((kv, change.deletes));
-        if open.waiting.len() > ROWS_MAX { open.write(work) } else { Ok(()) }
+        let open = self.open_revision(context, revision_key.revision)?;
+        open.pending.push((kv, revision_key.is_tombstone));
+        if open.pending.len() > ROWS_MAX { open.write(context) } else { Ok(()) }
     }
 
-    /// The revision of the next row.
-    fn revision(&mut self, work: &mut Work<'_, '_>, number: u64) -> Result<&mut Open, ImportError> {
+    /// Returns the open revision `number`, finishing the previous one if necessary.
+    fn open_revision(
+        &mut self,
+        context: &mut ApplyContext<'_, '_>,
+        number: u64,
+    ) -> Result<&mut OpenRevision, ImportError> {
         if self.open.as_ref().is_none_or(|open| open.revision.number() != number) {
-            self.end(work)?;
-            let (last, _) = reached(work);
+            self.finish_revision(context)?;
+            let (last, _) = last_revisions(context);
             if number <= last {
                 return Err(damaged("revisions are missing"));
             }
-            self.pass_to(work, number)?;
-            let info = work.transaction.namespace(work.keys);
-            let begun = info.map(|info| work.transaction.begin(info));
-            self.open = begun.map(|revision| Open { revision, waiting: Vec::new() });
+            self.skip_missing(context, number)?;
+            let info = context.transaction.namespace(context.keys);
+            let new_revision = info.map(|info| context.transaction.begin(info));
+            self.open = new_revision.map(|revision| OpenRevision { revision, pending: Vec::new() });
         }
         self.open.as_mut().ok_or_else(|| damaged("there is nowhere to put it"))
     }
 
-    /// Goes on to a revision that changed nothing.
-    fn pass(&mut self, work: &mut Work<'_, '_>, number: u64) -> Result<(), ImportError> {
-        self.end(work)?;
-        self.pass_to(work, number + 1)
+    /// Advances to a revision that has no changes.
+    fn skip_empty_revision(
+        &mut self,
+        context: &mut ApplyContext<'_, '_>,
+        number: u64,
+    ) -> Result<(), ImportError> {
+        self.finish_revision(context)?;
+        self.skip_missing(context, number + 1)
     }
 
-    /// Passes over what is missing before a revision: a few, or a gap that the store had behind a backup.
-    fn pass_to(&mut self, work: &mut Work<'_, '_>, next: u64) -> Result<(), ImportError> {
-        let (_, known) = reached(work);
-        let missing = next.saturating_sub(known + 1);
+    /// Skips the missing revisions before `next`. A large gap is recorded as an earlier restore's revision
+    /// bump.
+    fn skip_missing(&mut self, context: &mut ApplyContext<'_, '_>, next: u64) -> Result<(), ImportError> {
+        let (_, last_known) = last_revisions(context);
+        let missing = next.saturating_sub(last_known + 1);
         if missing > HOLES_MAX {
-            work.settings.go_on(signed(known), signed(next));
+            context.settings.set_gap(signed(last_known), signed(next));
         } else {
             self.holes += missing;
         }
         if self.holes > HOLES_MAX {
             return Err(damaged("revisions are missing"));
         }
-        work.transaction.skip_to(work.keys, next - 1);
+        context.transaction.skip_to(context.keys, next - 1);
         Ok(())
     }
 
-    /// Ends the revision whose rows have come.
-    pub(super) fn end(&mut self, work: &mut Work<'_, '_>) -> Result<(), ImportError> {
+    /// Writes and finishes the open revision.
+    pub(super) fn finish_revision(&mut self, context: &mut ApplyContext<'_, '_>) -> Result<(), ImportError> {
         if let Some(mut open) = self.open.take() {
-            open.write(work)?;
-            work.transaction.finish(&open.revision);
-            // It may have done nothing that lasted.
-            work.transaction.skip_to(work.keys, open.revision.number());
+            open.write(context)?;
+            context.transaction.finish(&open.revision);
+            // Advance even if the revision had no net effect.
+            context.transaction.skip_to(context.keys, open.revision.number());
         }
         Ok(())
     }
 }
 
-/// The last revision, and up to which one none can be missing.
-pub(super) fn reached(work: &Work<'_, '_>) -> (u64, u64) {
-    let last = work.transaction.namespace(work.keys).map_or(FIRST_REVISION, |info| info.revision);
-    (last, last.max(unsigned(work.settings.compacted)))
+/// Returns the last written revision, and the greater of that and the compaction revision.
+pub(super) fn last_revisions(context: &ApplyContext<'_, '_>) -> (u64, u64) {
+    let last = context.transaction.namespace(context.keys).map_or(FIRST_REVISION, |info| info.revision);
+    (last, last.max(unsigned(context.settings.compacted)))
 }
 
-impl Open {
-    /// Writes the rows that wait, of each key the last one.
-    fn write(&mut self, work: &mut Work<'_, '_>) -> Result<(), ImportError> {
-        let rows = std::mem::take(&mut self.waiting);
-        let (mut last, mut twice) = (BTreeMap::new(), BTreeSet::new());
-        for (place, (kv, _)) in rows.iter().enumerate() {
-            if last.insert(kv.key.clone(), place).is_some() {
-                twice.insert(kv.key.clone());
+impl OpenRevision {
+    /// Writes the last buffered row of each key.
+    fn write(&mut self, context: &mut ApplyContext<'_, '_>) -> Result<(), ImportError> {
+        let rows = std::mem::take(&mut self.pending);
+        let mut last = BTreeMap::new();
+        let mut duplicates = BTreeSet::new();
+        for (index, (kv, _)) in rows.iter().enumerate() {
+            if last.insert(kv.key.clone(), index).is_some() {
+                duplicates.insert(kv.key.clone());
             }
         }
-        for (place, (kv, deletes)) in rows.into_iter().enumerate() {
-            if last.get(&kv.key) == Some(&place) {
-                let is_twice = twice.contains(&kv.key);
-                self.change(work, &kv, deletes, is_twice)?;
+        for (index, (kv, is_tombstone)) in rows.into_iter().enumerate() {
+            if last.get(&kv.key) == Some(&index) {
+                let is_duplicate = duplicates.contains(&kv.key);
+                self.change(context, &kv, is_tombstone, is_duplicate)?;
             }
         }
         Ok(())
@@ -148,30 +157,30 @@ impl Open {
 
     fn change(
         &mut self,
-        work: &mut Work<'_, '_>,
+        context: &mut ApplyContext<'_, '_>,
         kv: &KeyValue,
-        deletes: bool,
-        is_twice: bool,
+        is_tombstone: bool,
+        is_duplicate: bool,
     ) -> Result<(), ImportError> {
-        let before = work.transaction.get(work.keys, &kv.key)?;
-        let before = before.map(|found| Before::of(kv.key.clone(), &found)).transpose()?;
-        if before.as_ref().is_some_and(|before| before.current.version == self.revision.number()) {
+        let existing = context.transaction.get(context.keys, &kv.key)?;
+        let existing = existing.map(|stored| ExistingRecord::decode(kv.key.clone(), &stored)).transpose()?;
+        if existing.as_ref().is_some_and(|existing| existing.current.version == self.revision.number()) {
             return Err(damaged("the revision has two for one key"));
         }
-        // Put and deleted by the same revision: it was never there for anybody.
-        if deletes && is_twice && before.is_none() {
+        // A key created and deleted in the same revision was never visible.
+        if is_tombstone && is_duplicate && existing.is_none() {
             return Ok(());
         }
         let header = Header {
             create_revision: unsigned(kv.create_revision),
             version: unsigned(kv.version),
-            lease: if deletes { 0 } else { kv.lease },
+            lease: if is_tombstone { 0 } else { kv.lease },
         };
-        let row = (!deletes).then(|| header.encode(&kv.value));
-        let current = before.as_ref().map(|before| before.current);
-        work.transaction.write(&mut self.revision, &kv.key, row, current);
-        work.note_gate(&kv.key, !deletes);
-        work.reattach(&kv.key, before.map_or(0, |before| before.header.lease), header.lease)?;
+        let row = (!is_tombstone).then(|| header.encode(&kv.value));
+        let current = existing.as_ref().map(|existing| existing.current);
+        context.transaction.write(&mut self.revision, &kv.key, row, current);
+        context.update_gates(&kv.key, !is_tombstone);
+        context.reattach(&kv.key, existing.map_or(0, |existing| existing.header.lease), header.lease)?;
         Ok(())
     }
 }
