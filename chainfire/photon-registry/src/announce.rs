@@ -1,4 +1,4 @@
-//! Keeps a process registered for as long as it takes calls.
+//! Keeps a process registered while it accepts requests.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -11,24 +11,23 @@ use tokio::{sync::watch, time::sleep};
 
 use crate::RegistryConfig;
 
-/// Between two attempts to be registered.
-const PAUSE: Duration = Duration::from_secs(2);
-/// Longest time that taking oneself out may take: the process is ending.
-const FAREWELL_AT_MOST: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Short, because deregistration delays shutdown.
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a service knows of itself.
+/// The details that a service supplies for its registration.
 #[derive(Debug, Clone)]
-pub struct About {
-    /// Its name.
+pub struct ServiceInfo {
+    /// The service name.
     pub service: &'static str,
-    /// Tells its instances on one machine apart.
+    /// Distinguishes the service's instances on one node.
     pub number: String,
-    /// Where callers reach it, unless the configuration says otherwise.
+    /// The address to register, unless `registry.address` overrides it.
     pub address: String,
 }
 
-impl About {
-    /// What a service tells whose callers use its control API.
+impl ServiceInfo {
+    /// The details of a service that is called through its gRPC control API.
     pub fn control_api(service: &'static str, context: &Context) -> Self {
         let scheme = if context.tls.is_some() { "https" } else { "http" };
         let address = format!("{scheme}://{}", context.grpc);
@@ -36,43 +35,45 @@ impl About {
     }
 }
 
-/// Registers the process once it can, keeps it registered, and takes it out when it drains, unless another one goes on in its
-/// place. Without a registry in the configuration, nothing.
+/// Spawns a task that registers the process, keeps it registered, and deregisters it on drain unless a
+/// successor process takes over. Does nothing if no registry is configured.
 ///
 /// # Errors
-/// When the configuration can never work.
-pub fn announce(config: &RegistryConfig, about: About, context: &Context) -> Result<(), StartError> {
+/// If the configuration is invalid.
+pub fn announce(config: &RegistryConfig, info: ServiceInfo, context: &Context) -> Result<(), StartError> {
     if !config.is_on() {
         return Ok(());
     }
-    let instance = instance(config, about)?;
-    let wrong = |error: chainfire_client::Error| {
+    let instance = instance(config, info)?;
+    let invalid_endpoints = |error: chainfire_client::Error| {
         ConfigError::invalid("registry.endpoints", chain(&error).to_string(), "URLs of ChainFire's nodes")
     };
-    let registry = config.registry(context.tls.as_deref()).map_err(wrong)?;
-    let (readiness, takeover) = (context.health.watch(), context.takeover.clone());
+    let registry = config.registry(context.tls.as_deref()).map_err(invalid_endpoints)?;
+    let readiness = context.health.watch();
+    let takeover = context.takeover.clone();
     let announcer =
         Announcer { registry, instance, ttl: config.ttl(), readiness, takeover: takeover.clone() };
     let draining = context.shutdown.draining();
     context.tasks.spawn("registration", async move {
         let Some(_turn) = draining.run_until_cancelled(takeover.turn()).await else { return };
-        let mut registered = None;
+        let mut current_registration = None;
         tokio::select! {
             () = draining.cancelled() => {}
-            never = announcer.run(&mut registered) => match never {},
+            never = announcer.run(&mut current_registration) => match never {},
         }
-        if !takeover.is_followed() {
-            farewell(registered).await;
+        if !takeover.is_superseded() {
+            deregister(current_registration).await;
         }
     });
     Ok(())
 }
 
-fn instance(config: &RegistryConfig, about: About) -> Result<Instance, StartError> {
+fn instance(config: &RegistryConfig, info: ServiceInfo) -> Result<Instance, StartError> {
     let node = config.node()?;
-    let address = if config.address.is_empty() { about.address } else { config.address.clone() };
-    let mut instance = Instance::new(about.service, format!("{node}-{}", about.number), node, address);
-    (instance.zone, instance.tags) = (config.zone.clone(), config.tags.clone());
+    let address = if config.address.is_empty() { info.address } else { config.address.clone() };
+    let mut instance = Instance::new(info.service, format!("{node}-{}", info.number), node, address);
+    instance.zone = config.zone.clone();
+    instance.tags = config.tags.clone();
     instance.weight = config.weight;
     Ok(instance)
 }
@@ -86,19 +87,19 @@ struct Announcer {
 }
 
 impl Announcer {
-    async fn run(mut self, registered: &mut Option<Registration>) -> Infallible {
+    async fn run(mut self, current_registration: &mut Option<Registration>) -> Infallible {
         loop {
             self.instance.health = health(&self.readiness.borrow_and_update());
             match self.registry.register(self.instance.clone(), self.ttl).await {
-                Ok(registration) => self.keep(registered.insert(registration)).await,
+                Ok(registration) => self.maintain(current_registration.insert(registration)).await,
                 Err(error) => tracing::warn!(error = %chain(&error), "the process is not registered yet"),
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// Until it cannot go on.
-    async fn keep(&mut self, registration: &mut Registration) {
+    /// Keeps the registration alive and its health current. Returns on a permanent error.
+    async fn maintain(&mut self, registration: &mut Registration) {
         tracing::info!(instance = registration.instance().id, "the process is registered");
         loop {
             tokio::select! {
@@ -112,11 +113,11 @@ impl Announcer {
                 }
             }
             self.instance.health = health(&self.readiness.borrow_and_update());
-            // The process that goes on in this one's place has the same record, and is well.
-            if self.takeover.is_followed() || registration.instance().health == self.instance.health {
+            // A healthy successor process shares this record, so do not overwrite it.
+            if self.takeover.is_superseded() || registration.instance().health == self.instance.health {
                 continue;
             }
-            // What was not said is said with the next lease.
+            // If this fails, the new health is written when the instance next registers under a new lease.
             if let Err(error) = registration.update(self.instance.clone()).await {
                 tracing::warn!(error = %chain(&error), "could not report the process's health to the registry");
             }
@@ -128,9 +129,9 @@ fn health(readiness: &Readiness) -> Health {
     if readiness.is_ready() { Health::Passing } else { Health::Failing }
 }
 
-async fn farewell(registered: Option<Registration>) {
-    let Some(registration) = registered else { return };
-    match tokio::time::timeout(FAREWELL_AT_MOST, registration.deregister()).await {
+async fn deregister(current_registration: Option<Registration>) {
+    let Some(registration) = current_registration else { return };
+    match tokio::time::timeout(DEREGISTER_TIMEOUT, registration.deregister()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::warn!(error = %chain(&error), "the registration ends only with its lease"),
         Err(_elapsed) => tracing::warn!("the registration ends only with its lease"),

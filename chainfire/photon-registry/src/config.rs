@@ -1,4 +1,4 @@
-//! `[registry]`: where the registry is, and what a process says of itself there.
+//! The `[registry]` configuration section.
 
 use std::{fs, io, net::SocketAddr, time::Duration};
 
@@ -6,28 +6,28 @@ use chainfire_client::{Client, ClientConfig, Error, Registry, Tls};
 use photon_runtime::{ClientTls, ConfigError, machine};
 use serde::{Deserialize, Serialize};
 
-/// Where Linux keeps the machine's name.
+/// The file from which the host name is read.
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
-/// A record's time to live, in milliseconds: shorter, one lost packet would end it.
+/// Accepted TTLs in milliseconds. With a shorter one, a single lost packet would expire the record.
 const TTL_MS: std::ops::RangeInclusive<u64> = 2_000..=600_000;
 
-/// Where the registry is, and what a process says of itself there.
+/// The registry's endpoints and this process's registration details.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RegistryConfig {
-    /// ChainFire's ports for etcd's clients, e.g. `https://cf1:2379`; without any, the process is not registered.
+    /// ChainFire's client URLs, e.g. `https://cf1:2379`. If empty, the process does not register.
     pub endpoints: Vec<String>,
-    /// The machine, by its name in gossip; empty: the host's name.
+    /// The node's gossip name. Defaults to the host name.
     pub node: String,
-    /// Where callers reach the process; empty: what it knows itself.
+    /// The address to register. Defaults to the address that the service supplies.
     pub address: String,
-    /// Where the machine stands.
+    /// The node's zone.
     pub zone: String,
-    /// Words that callers may choose by.
+    /// Tags that clients can filter by.
     pub tags: Vec<String>,
-    /// Its share of the load, beside the others' weights.
+    /// The relative load-balancing weight.
     pub weight: u32,
-    /// How long the record outlives the process, if nobody takes it out.
+    /// How long the record remains if the process dies without deregistering.
     pub ttl_ms: u64,
 }
 
@@ -46,15 +46,15 @@ impl Default for RegistryConfig {
 }
 
 impl RegistryConfig {
-    /// Whether there is a registry.
+    /// Whether a registry is configured.
     pub fn is_on(&self) -> bool {
         !self.endpoints.is_empty()
     }
 
-    /// Checks what the types do not say.
+    /// Validates the section.
     ///
     /// # Errors
-    /// The first value that is not acceptable.
+    /// If `ttl_ms` is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
         match TTL_MS.contains(&self.ttl_ms) {
             true => Ok(()),
@@ -65,10 +65,10 @@ impl RegistryConfig {
         }
     }
 
-    /// Checks that a service which is reached where it listens listens where it can be reached.
+    /// Validates the address of a service that registers its listen address.
     ///
     /// # Errors
-    /// When nobody could call the address that would be registered.
+    /// If `listen` is a wildcard address and `registry.address` is not set.
     pub fn check_reached_at(&self, listen: SocketAddr) -> Result<(), ConfigError> {
         match self.is_on() && self.address.is_empty() && listen.ip().is_unspecified() {
             true => {
@@ -83,15 +83,15 @@ impl RegistryConfig {
         Duration::from_millis(self.ttl_ms)
     }
 
-    /// What ChainFire calls the machine; empty: nobody has said, and its host has no name.
-    pub fn machine(&self) -> String {
+    /// The node's gossip name, or empty if it is not configured and the host has no name.
+    pub fn node_name(&self) -> String {
         match self.node.is_empty() {
             true => machine::host().unwrap_or_default(),
             false => self.node.clone(),
         }
     }
 
-    /// The machine's name.
+    /// The configured node name, or the host name by default.
     pub(crate) fn node(&self) -> io::Result<String> {
         match self.node.is_empty() {
             true => Ok(fs::read_to_string(HOSTNAME)?.trim().to_owned()),
@@ -99,25 +99,25 @@ impl RegistryConfig {
         }
     }
 
-    /// The registry, called with this process's own certificate where it has one.
+    /// Opens the registry with this process's certificate, if it has one.
     pub(crate) fn registry(&self, tls: Option<&photon_runtime::Tls>) -> Result<Registry, Error> {
         let credentials = tls.map(photon_runtime::Tls::client).unwrap_or_default();
         open(self.endpoints.clone(), &credentials, ClientConfig::default().request_timeout)
     }
 }
 
-/// The registry in ChainFire's nodes at these URLs, called as whom the credentials name.
+/// Opens the registry at ChainFire's `endpoints` with the given credentials.
 ///
 /// # Errors
-/// When no such call can ever be made.
+/// If the endpoints or credentials are invalid.
 pub fn open(endpoints: Vec<String>, credentials: &ClientTls, timeout: Duration) -> Result<Registry, Error> {
     Ok(Registry::new(client(endpoints, credentials, timeout)?))
 }
 
-/// A client of ChainFire's nodes, these and later ones, which calls as whom the credentials name.
+/// Creates a ChainFire client that also discovers members that join later.
 ///
 /// # Errors
-/// When no call can ever be made.
+/// If the endpoints or credentials are invalid.
 pub fn client(endpoints: Vec<String>, credentials: &ClientTls, timeout: Duration) -> Result<Client, Error> {
     let identity = credentials.identity_pem().map(|(cert, key)| (cert.to_vec(), key.to_vec()));
     let tls = credentials.ca_pem().map(|ca| Tls { ca: ca.to_vec(), identity });
@@ -135,13 +135,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn section_that_is_left_out_registers_nothing_and_a_ttl_that_cannot_work_is_refused() {
+    fn registry_is_off_by_default_and_validates_ttl_and_address() {
         let config: RegistryConfig = toml::from_str("").unwrap();
         assert!(!config.is_on() && config.check().is_ok());
         let short: RegistryConfig = toml::from_str("endpoints = [\"http://cf1:2379\"]\nttl_ms = 10").unwrap();
         assert!(short.is_on() && short.check().is_err());
-        let (nowhere, here) = ("0.0.0.0:1".parse().unwrap(), "10.0.0.1:1".parse().unwrap());
-        assert!(short.check_reached_at(nowhere).is_err() && short.check_reached_at(here).is_ok());
-        assert!(config.check_reached_at(nowhere).is_ok());
+        let wildcard = "0.0.0.0:1".parse().unwrap();
+        let routable = "10.0.0.1:1".parse().unwrap();
+        assert!(short.check_reached_at(wildcard).is_err() && short.check_reached_at(routable).is_ok());
+        assert!(config.check_reached_at(wildcard).is_ok());
     }
 }

@@ -7,7 +7,7 @@ use chainfire_client::{
 use photon_runtime::output::Row;
 use serde::Serialize;
 
-/// A service, and how many of its instances may be called.
+/// A service with its total and available instance counts.
 #[derive(Debug, Serialize)]
 pub struct ServiceRow {
     service: String,
@@ -15,7 +15,7 @@ pub struct ServiceRow {
     available: usize,
 }
 
-/// An instance, and whether it may be called.
+/// An instance and its availability.
 #[derive(Debug, Serialize)]
 pub struct InstanceRow {
     #[serde(flatten)]
@@ -36,38 +36,35 @@ impl Row for InstanceRow {
         &["INSTANCE", "NODE", "ADDRESS", "STATE", "ZONE", "WEIGHT", "TAGS"];
 
     fn cells(&self) -> Vec<String> {
-        let or_none = |text: String| if text.is_empty() { "-".to_owned() } else { text };
+        let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
         let Instance { id, node, address, zone, weight, tags, .. } = self.instance.clone();
         vec![
             id,
             node,
             address,
             self.state.to_owned(),
-            or_none(zone),
+            or_dash(zone),
             weight.to_string(),
-            or_none(tags.join(",")),
+            or_dash(tags.join(",")),
         ]
     }
 }
 
-/// All services.
-///
-/// # Errors
-/// When the registry cannot be read.
+/// Lists all services.
 pub async fn services(registry: &Registry) -> Result<Vec<ServiceRow>, Error> {
     let catalog = registry.everything().await?;
-    let of = |service: &str| {
+    let service_row = |service: &str| {
         let instances = catalog.instances().filter(|instance| instance.service == service);
         let available = catalog.available().filter(|instance| instance.service == service);
         ServiceRow { service: service.to_owned(), instances: instances.count(), available: available.count() }
     };
-    Ok(catalog.services().into_iter().map(of).collect())
+    Ok(catalog.services().into_iter().map(service_row).collect())
 }
 
-/// The instances of one service.
+/// Lists the instances of one service.
 ///
 /// # Errors
-/// [`Error::NotFound`] when it has none, or whatever keeps the registry from being read.
+/// [`Error::NotFound`] if the service has no instances, or any error from reading the registry.
 pub async fn instances(registry: &Registry, service: &str) -> Result<Vec<InstanceRow>, Error> {
     let (catalog, _) = registry.of_service(service).await?;
     let rows: Vec<_> = catalog.instances().map(|instance| row(&catalog, instance)).collect();

@@ -1,7 +1,7 @@
-//! Follows the nodes that ChainFire has declared dead, so that callers do not wait for them.
+//! Tracks the nodes that ChainFire has marked down, so that callers do not wait for them.
 //!
-//! Without a registry in the configuration there are no verdicts, and only operators can say that a machine is gone. While the registry does
-//! not answer, what it has said last holds.
+//! Without a configured registry there are no verdicts, and only an operator can declare a node dead. While
+//! the registry is unreachable, the last known set is kept.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,56 +10,56 @@ use tokio::{sync::watch, time::sleep};
 
 use crate::{RegistryConfig, open};
 
-const LOOK_EVERY: Duration = Duration::from_secs(2);
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The names in gossip of the machines that are dead. Clones know the same.
+/// The gossip names of the nodes that are marked down. Clones share the same set.
 #[derive(Debug, Clone)]
 pub struct Verdicts(watch::Receiver<BTreeSet<String>>);
 
 impl Verdicts {
-    /// Follows what ChainFire says, if the process knows a registry. `service` is the caller's own name.
+    /// Starts polling the registry, if one is configured. `service` is the caller's own service name.
     ///
     /// # Errors
-    /// When the configuration can never work.
+    /// If the configuration is invalid.
     pub fn follow(
         config: &RegistryConfig,
         service: &'static str,
         context: &Context,
     ) -> Result<Self, StartError> {
-        let (dead, known) = watch::channel(BTreeSet::new());
+        let (sender, receiver) = watch::channel(BTreeSet::new());
         if !config.is_on() {
-            return Ok(Self(known));
+            return Ok(Self(receiver));
         }
         let credentials = context.tls.as_deref().map(Tls::client).unwrap_or_default();
-        let registry = open(config.endpoints.clone(), &credentials, ANSWER_WITHIN)?;
+        let registry = open(config.endpoints.clone(), &credentials, REQUEST_TIMEOUT)?;
         let stopping = context.tasks.shutdown();
         context.tasks.spawn("verdicts", async move {
-            let mut is_heard = true;
-            while let Some(answer) = stopping.run_until_cancelled(registry.of_service(service)).await {
-                match &answer {
+            let mut was_reachable = true;
+            while let Some(result) = stopping.run_until_cancelled(registry.of_service(service)).await {
+                match &result {
                     Ok((catalog, _revision)) => {
-                        dead.send_replace(catalog.verdicts().map(|verdict| verdict.node.clone()).collect());
+                        sender.send_replace(catalog.verdicts().map(|verdict| verdict.node.clone()).collect());
                     }
-                    // Once is enough for the log.
-                    Err(error) if is_heard => {
+                    // Log only the first of consecutive failures.
+                    Err(error) if was_reachable => {
                         tracing::warn!(error = %chain(error), "the list of failed nodes is out of date");
                     }
                     Err(_) => {}
                 }
-                is_heard = answer.is_ok();
-                stopping.run_until_cancelled(sleep(LOOK_EVERY)).await;
+                was_reachable = result.is_ok();
+                stopping.run_until_cancelled(sleep(POLL_INTERVAL)).await;
             }
         });
-        Ok(Self(known))
+        Ok(Self(receiver))
     }
 
-    /// Whether the machine of this name in gossip is dead.
+    /// Whether the node with this gossip name is marked down.
     pub fn has(&self, node: &str) -> bool {
         self.0.borrow().contains(node)
     }
 
-    /// These machines are dead, and no others will be: for tests.
+    /// A fixed set of down nodes, for tests.
     pub fn on(nodes: &[&str]) -> Self {
         Self(watch::channel(nodes.iter().map(|node| (*node).to_owned()).collect()).1)
     }
