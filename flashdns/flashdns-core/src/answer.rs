@@ -1,8 +1,8 @@
-//! Turns one query into one reply: the whole of the data plane's packet path.
+//! The data plane's packet path: turns one query into one reply.
 //!
-//! Nothing here allocates, locks or panics, and whatever the bytes are, the work is bounded: a name is read in at
-//! most 256 steps, a chain of aliases has at most 16 links, every other loop is over records of the query or of
-//! one record set.
+//! Nothing here allocates, locks or panics, and the work is bounded for any input: parsing a name takes at
+//! most 256 steps, a CNAME chain has at most 16 links, and every other loop runs over the records of the
+//! query or of one record set.
 
 mod additional;
 mod lookahead;
@@ -17,13 +17,13 @@ use crate::{
     Catalog, CookieSecret, RateLimiter, catalog::Identity, message::opcode, rate_limit::Verdict, rtype,
 };
 pub use lookahead::Lookahead;
-use query::{Fault, Header, Query};
+use query::{Header, Query, QueryError};
 use reply::Reply;
 
-/// What a UDP reply may measure without EDNS (RFC 1035 §4.2.1).
+/// Maximum size of a UDP reply without EDNS (RFC 1035 §4.2.1).
 const PLAIN_UDP_BYTES: u16 = 512;
-/// What we announce that we can receive (DNS flag day 2020).
-pub(crate) const OUR_UDP_BYTES: u16 = 1232;
+/// The UDP payload size that the server advertises in EDNS (DNS flag day 2020).
+pub(crate) const ADVERTISED_UDP_BYTES: u16 = 1232;
 
 /// Response codes (IANA, DNS parameters).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,16 +41,16 @@ impl Rcode {
     pub(crate) const BAD_COOKIE: Rcode = Rcode(23);
 }
 
-/// How the query came, which decides how large the reply may be.
+/// The transport of a query, which limits the size of the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Transport {
-    /// A datagram. A reply is never larger than `limit`, whatever the client says it can receive; 1232 avoids
-    /// fragments everywhere. Below 512 counts as 512.
+    /// UDP. A reply never exceeds `limit`, even if the client advertises a larger payload size; 1232 avoids
+    /// IP fragmentation. A limit below 512 is treated as 512.
     Udp {
-        /// Octets.
+        /// Maximum reply size in octets.
         limit: u16,
     },
-    /// A stream: up to 65,535 octets.
+    /// TCP. A reply has up to 65,535 octets.
     Tcp,
 }
 
@@ -69,7 +69,7 @@ pub struct Client<'a> {
     pub limiter: Option<&'a RateLimiter>,
 }
 
-/// What to do with a message.
+/// The action that the caller must take for a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     /// Send a reply of this length.
@@ -95,61 +95,66 @@ impl Outcome {
 
 /// Answers `query` from `catalog` into `out` and returns the length of the reply.
 ///
-/// `None` means that no reply must be sent: the message is no query (a response would make two servers answer
-/// each other for ever), or `out` has not even room for the question.
+/// Returns `None` if no reply must be sent: the message is not a query (replying to a response could start an
+/// endless loop between two servers), or `out` is too small even for the question.
 pub fn answer(catalog: &Catalog, query: &[u8], transport: Transport, out: &mut [u8]) -> Option<usize> {
     let header = Header::read(query)?;
-    let mut asked = Query::default();
-    let read = asked.read(query, header);
-    reply(catalog, query, (header, &asked, read), transport, None, out)?.length()
+    let mut parsed = Query::default();
+    let parse_result = parsed.read(query, header);
+    write_reply(catalog, query, (header, &parsed, parse_result), transport, None, out)?.length()
 }
 
-/// As [`answer()`], with cookies and rate limiting, and leaving updates, transfers and TSIG to the caller.
+/// Like [`answer()`], but adds cookies and rate limiting, and defers updates, transfers and TSIG to the
+/// caller.
 pub fn answer_client(catalog: &Catalog, query: &[u8], client: &Client<'_>, out: &mut [u8]) -> Outcome {
     let Some(header) = Header::read(query) else { return Outcome::Ignored };
-    let mut asked = Query::default();
-    let read = asked.read(query, header);
-    reply(catalog, query, (header, &asked, read), client.transport, Some(client), out)
+    let mut parsed = Query::default();
+    let parse_result = parsed.read(query, header);
+    write_reply(catalog, query, (header, &parsed, parse_result), client.transport, Some(client), out)
         .unwrap_or(Outcome::Ignored)
 }
 
-/// The reply to a message that was read to `asked`; `None` if `out` is too small.
-fn reply(
+/// Writes the reply to a parsed message. Returns `None` if `out` is too small.
+fn write_reply(
     catalog: &Catalog,
     message: &[u8],
-    (header, asked, read): (Header, &Query, Result<(), Fault>),
+    (header, query, parse_result): (Header, &Query, Result<(), QueryError>),
     transport: Transport,
     client: Option<&Client<'_>>,
     out: &mut [u8],
 ) -> Option<Outcome> {
-    let needs_key = read.is_ok() && (asked.has_tsig || matches!(asked.rtype, rtype::AXFR | rtype::IXFR));
+    let needs_key =
+        parse_result.is_ok() && (query.has_tsig || matches!(query.rtype, rtype::AXFR | rtype::IXFR));
     if client.is_some() && (needs_key || header.opcode == opcode::UPDATE) {
         return Some(Outcome::Deferred);
     }
-    let option = asked.edns.filter(|edns| edns.version == 0).and_then(|edns| edns.cookie);
-    let option = client.zip(option.and_then(|(from, to)| message.get(from..to)));
-    let checked =
-        option.and_then(|(client, option)| client.cookies.respond(option, client.address, client.now_s));
-    let cookie = checked.as_ref().map_or(&[][..], |(cookie, _)| cookie);
-    if let Err(fault) = read {
-        return refuse(message, header, fault, cookie, out).map(Outcome::Reply);
+    let cookie_option = query.edns.filter(|edns| edns.version == 0).and_then(|edns| edns.cookie);
+    let cookie_option = client.zip(cookie_option.and_then(|(from, to)| message.get(from..to)));
+    let cookie_result = cookie_option.and_then(|(client, cookie_option)| {
+        client.cookies.respond(cookie_option, client.address, client.now_s)
+    });
+    let cookie = cookie_result.as_ref().map_or(&[][..], |(cookie, _)| cookie);
+    if let Err(error) = parse_result {
+        return write_error_reply(message, header, error, cookie, out).map(Outcome::Reply);
     }
     let identity = catalog.identity();
     let mut reply =
-        Reply::start(message, asked, transport, identity.map_or(&[], Identity::name), cookie, out)?;
-    match refusal(asked) {
-        _ if option.is_some() && checked.is_none() => reply.fail(Rcode::FORMAT_ERROR),
-        Some(Rcode::REFUSED) if asked.class == rtype::CLASS_CH => introduce(identity, asked, &mut reply),
+        Reply::start(message, query, transport, identity.map_or(&[], Identity::name), cookie, out)?;
+    match rejection_rcode(query) {
+        _ if cookie_option.is_some() && cookie_result.is_none() => reply.fail(Rcode::FORMAT_ERROR),
+        Some(Rcode::REFUSED) if query.class == rtype::CLASS_CH => {
+            answer_identity(identity, query, &mut reply)
+        }
         Some(rcode) => reply.fail(rcode),
-        None if is_hidden(catalog, message, asked) => reply.fail(Rcode::REFUSED),
-        None => resolve::resolve(catalog, asked, &mut reply),
+        None if is_hidden(catalog, message, query) => reply.fail(Rcode::REFUSED),
+        None => resolve::resolve(catalog, query, &mut reply),
     }
-    let unverified = client.filter(|_| !matches!(checked, Some((_, true))));
-    let verdict =
-        unverified.and_then(|client| Some(client.limiter?.check(client.address, reply.flow, client.now_s)));
+    let unverified_client = client.filter(|_| !matches!(cookie_result, Some((_, true))));
+    let verdict = unverified_client
+        .and_then(|client| Some(client.limiter?.check(client.address, reply.flow, client.now_s)));
     match verdict {
         None | Some(Verdict::Send) => reply.finish(header).map(Outcome::Reply),
-        Some(Verdict::Slip) => Some(Outcome::Limited(reply.slip(asked).finish(header))),
+        Some(Verdict::Slip) => Some(Outcome::Limited(reply.slip(query).finish(header))),
         Some(Verdict::Drop) => Some(Outcome::Limited(None)),
     }
 }
@@ -160,12 +165,12 @@ fn is_hidden(catalog: &Catalog, message: &[u8], query: &Query) -> bool {
     catalog.project_of(&query.name, query.rtype).is_some_and(|owner| owner.as_bytes() != project)
 }
 
-/// Says which server this is, to those who ask as RFC 4892 has it, or as BIND had it before.
-fn introduce(identity: Option<&Identity>, asked: &Query, reply: &mut Reply<'_>) {
-    let is_text = matches!(asked.rtype, rtype::TXT | rtype::ANY);
+/// Answers a CHAOS query for the server's name or version, under the RFC 4892 names or the older BIND ones.
+fn answer_identity(identity: Option<&Identity>, query: &Query, reply: &mut Reply<'_>) {
+    let is_text = matches!(query.rtype, rtype::TXT | rtype::ANY);
     let text = identity
         .filter(|_| is_text)
-        .and_then(|identity| identity.answer(asked.name.suffix(asked.name.depth())));
+        .and_then(|identity| identity.chaos_text(query.name.suffix(query.name.depth())));
     match text {
         Some(text) => {
             reply.set_authoritative();
@@ -177,8 +182,8 @@ fn introduce(identity: Option<&Identity>, asked: &Query, reply: &mut Reply<'_>) 
     }
 }
 
-/// What we do not answer although it is well-formed.
-fn refusal(query: &Query) -> Option<Rcode> {
+/// Returns the error code for a well-formed query that the server does not support.
+fn rejection_rcode(query: &Query) -> Option<Rcode> {
     match (query.edns, query.class, query.rtype) {
         (Some(edns), ..) if edns.version > 0 => Some(Rcode::BAD_VERSION),
         (_, rtype::CLASS_IN, rtype::AXFR | rtype::IXFR) => Some(Rcode::REFUSED),
@@ -187,12 +192,18 @@ fn refusal(query: &Query) -> Option<Rcode> {
     }
 }
 
-/// The reply to what is no query that could be understood: the header, and the question where there is one.
-fn refuse(query: &[u8], header: Header, fault: Fault, cookie: &[u8], out: &mut [u8]) -> Option<usize> {
-    let mut reply = Reply::bare(query, fault.question_end, fault.edns, cookie, out)?;
+/// Replies to a message that did not parse as a query. The reply echoes the question if that could be parsed.
+fn write_error_reply(
+    query: &[u8],
+    header: Header,
+    error: QueryError,
+    cookie: &[u8],
+    out: &mut [u8],
+) -> Option<usize> {
+    let mut reply = Reply::bare(query, error.question_end, error.edns, cookie, out)?;
     // A query without a question only asks for a cookie (RFC 7873 §5.4).
     if cookie.is_empty() || header.questions != 0 || header.opcode != opcode::QUERY {
-        reply.fail(fault.rcode);
+        reply.fail(error.rcode);
     }
     reply.finish(header)
 }

@@ -1,5 +1,4 @@
-//! The zones that are served. Immutable: another set of zones is another catalog, which shares all zones but the
-//! one that changed.
+//! The immutable set of served zones. A change creates a new catalog that shares all unchanged zones.
 
 use std::sync::Arc;
 
@@ -9,29 +8,29 @@ use crate::{
     labels::Labels,
     name::LABELS_MAX,
     rtype,
-    shards::{Entry, Shards},
-    zone::bit,
+    shards::{Entry, ShardedMap},
+    zone::depth_bit,
 };
 
 #[derive(Debug, Clone)]
-struct Listed {
+struct CatalogEntry {
     hash: u32,
     zone: Arc<Zone>,
     /// The only project whose guests resolve the zone.
     project: Option<Arc<str>>,
 }
 
-impl Entry for Listed {
+impl Entry for CatalogEntry {
     fn hash(&self) -> u32 {
         self.hash
     }
 
-    fn is_same(&self, other: &Listed) -> bool {
+    fn has_same_key(&self, other: &CatalogEntry) -> bool {
         self.zone.name() == other.zone.name()
     }
 }
 
-/// What a server says of itself to those who ask which one answered.
+/// The name and version that a server reports in NSID and CHAOS replies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     name: Box<[u8]>,
@@ -39,22 +38,21 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Octets of a name or a version; both have to fit beside any question.
+    /// Maximum length of the name and of the version. Both must fit in a reply to any question.
     pub const BYTES_MAX: usize = 64;
 
-    /// A server called `name`; both are cut to [`Identity::BYTES_MAX`].
+    /// Creates an identity. `name` and `version` are truncated to [`Identity::BYTES_MAX`].
     pub fn new(name: &str, version: &str) -> Identity {
-        let cut = |text: &str| text.as_bytes().iter().copied().take(Identity::BYTES_MAX).collect();
-        Identity { name: cut(name), version: cut(version) }
+        let truncate = |text: &str| text.as_bytes().iter().copied().take(Identity::BYTES_MAX).collect();
+        Identity { name: truncate(name), version: truncate(version) }
     }
 
-    /// The server's name.
     pub(crate) fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// The answer to a name of the class CH, which is in wire form and lower case.
-    pub(crate) fn answer(&self, name: &[u8]) -> Option<&[u8]> {
+    /// Returns the text for a CHAOS query. `name` is in lowercase wire format.
+    pub(crate) fn chaos_text(&self, name: &[u8]) -> Option<&[u8]> {
         match name {
             b"\x02id\x06server\x00" | b"\x08hostname\x04bind\x00" => Some(&self.name),
             b"\x07version\x06server\x00" | b"\x07version\x04bind\x00" => Some(&self.version),
@@ -63,26 +61,26 @@ impl Identity {
     }
 }
 
-/// A set of zones, and the server that has them.
+/// The zones that a server serves, and the server's identity.
 #[derive(Debug, Clone)]
 pub struct Catalog {
-    zones: Shards<Listed>,
-    /// Zones by the number of labels of their names.
+    zones: ShardedMap<CatalogEntry>,
+    /// Number of zones, indexed by the label count of the zone name.
     by_depth: [u32; LABELS_MAX + 1],
-    /// Depths at which there are zones, one bit each.
+    /// Bit mask of the depths that have at least one zone.
     depths: u128,
-    /// `None`: the server keeps to itself which one it is.
+    /// `None` if the server does not disclose its identity.
     identity: Option<Arc<Identity>>,
 }
 
 impl Default for Catalog {
     fn default() -> Catalog {
-        Catalog { zones: Shards::default(), by_depth: [0; LABELS_MAX + 1], depths: 0, identity: None }
+        Catalog { zones: ShardedMap::default(), by_depth: [0; LABELS_MAX + 1], depths: 0, identity: None }
     }
 }
 
 impl Catalog {
-    /// The same zones, answered by the server called so.
+    /// Returns this catalog with the given server identity.
     #[must_use]
     pub fn with_identity(self, identity: Option<Arc<Identity>>) -> Catalog {
         Catalog { identity, ..self }
@@ -92,7 +90,7 @@ impl Catalog {
         self.identity.as_deref()
     }
 
-    /// This catalog with `zone` in place of the one of its name.
+    /// Returns a copy of this catalog with `zone` added, replacing any zone of the same name.
     #[must_use]
     pub fn with_zone(&self, zone: Arc<Zone>) -> Catalog {
         self.with_project_zone(zone, None)
@@ -110,71 +108,71 @@ impl Catalog {
 
     fn insert(&mut self, zone: Arc<Zone>, project: Option<Arc<str>>) {
         let depth = zone.depth();
-        let before = self.zones.len();
-        self.zones.insert(Listed { hash: hash(zone.name()), zone, project });
-        if self.zones.len() > before {
+        let count_before = self.zones.len();
+        self.zones.insert(CatalogEntry { hash: hash(zone.name()), zone, project });
+        if self.zones.len() > count_before {
             self.by_depth[depth] += 1;
-            self.depths |= bit(depth);
+            self.depths |= depth_bit(depth);
         }
     }
 
-    /// This catalog without the zone called `name`.
+    /// Returns a copy of this catalog without the zone `name`.
     #[must_use]
     pub fn without_zone(&self, name: &Name) -> Catalog {
         let mut next = self.clone();
         let depth = name.depth();
-        next.zones.remove(hash(name), |listed| listed.zone.name() == name);
+        next.zones.remove(hash(name), |entry| entry.zone.name() == name);
         if next.zones.len() < self.zones.len() {
             next.by_depth[depth] -= 1;
             if next.by_depth[depth] == 0 {
-                next.depths &= !bit(depth);
+                next.depths &= !depth_bit(depth);
             }
         }
         next
     }
 
-    /// The zone called exactly `name`.
+    /// Returns the zone whose name is exactly `name`.
     pub fn zone(&self, name: &Name) -> Option<&Arc<Zone>> {
-        self.zones.find(hash(name), |listed| listed.zone.name() == name).map(|listed| &listed.zone)
+        self.zones.find(hash(name), |entry| entry.zone.name() == name).map(|entry| &entry.zone)
     }
 
     /// All zones, in no particular order.
     pub fn zones(&self) -> impl Iterator<Item = &Arc<Zone>> {
-        self.zones.iter().map(|listed| &listed.zone)
+        self.zones.iter().map(|entry| &entry.zone)
     }
 
-    /// How many zones there are.
+    /// The number of zones.
     pub fn len(&self) -> usize {
         self.zones.len()
     }
 
-    /// Whether there is no zone.
+    /// Whether the catalog has no zones.
     pub fn is_empty(&self) -> bool {
         self.zones.len() == 0
     }
 
-    /// The deepest zone that the ancestor of `name` at `depth` is in.
+    /// Finds the deepest zone that contains the ancestor of `name` at `depth`.
     pub(crate) fn find(&self, name: &Labels, depth: usize) -> Option<&Zone> {
-        self.closest(name, depth).map(|listed| &*listed.zone)
+        self.closest(name, depth).map(|entry| &*entry.zone)
     }
 
-    /// The project to which the zone that answers a question is restricted.
+    /// Returns the project that the question's zone is restricted to, if any.
     pub(crate) fn project_of(&self, name: &Labels, rtype: u16) -> Option<&str> {
         let depth = name.depth();
         let parent = if rtype == rtype::DS && depth > 0 { self.closest(name, depth - 1) } else { None };
         parent.or_else(|| self.closest(name, depth))?.project.as_deref()
     }
 
-    fn closest(&self, name: &Labels, depth: usize) -> Option<&Listed> {
-        (0..=depth).rev().filter(|&depth| self.depths & bit(depth) != 0).find_map(|depth| {
+    fn closest(&self, name: &Labels, depth: usize) -> Option<&CatalogEntry> {
+        (0..=depth).rev().filter(|&depth| self.depths & depth_bit(depth) != 0).find_map(|depth| {
             let lower = name.suffix(depth);
-            self.zones.find(name.hash_at(depth), |listed| listed.zone.apex().is_called(lower))
+            self.zones.find(name.hash_at(depth), |entry| entry.zone.apex().has_name(lower))
         })
     }
 }
 
 fn hash(name: &Name) -> u32 {
-    Seed::get().name(name.to_lowercase().as_wire())
+    Seed::get().hash_name(name.to_lowercase().as_wire())
 }
 
 impl FromIterator<Arc<Zone>> for Catalog {

@@ -1,4 +1,5 @@
-//! DNS cookies (RFC 7873) in the interoperable format of RFC 9018. A valid one proves that the source address is not spoofed.
+//! DNS cookies (RFC 7873) in the interoperable format of RFC 9018. A valid one proves that the source address
+//! is not spoofed.
 
 use std::{fmt, hash::Hasher as _, net::IpAddr};
 
@@ -21,7 +22,8 @@ impl fmt::Debug for CookieSecret {
 }
 
 impl CookieSecret {
-    /// The cookie for the response, and whether `option` held a valid server cookie. `None` if it is malformed.
+    /// The cookie for the response, and whether `option` held a valid server cookie. `None` if it is
+    /// malformed.
     pub(crate) fn respond(&self, option: &[u8], address: IpAddr, now_s: u32) -> Option<(Cookie, bool)> {
         let client = option.first_chunk().filter(|_| matches!(option.len(), 8 | 16..=40))?;
         let issued_s = option.get(12..).and_then(<[u8]>::first_chunk).copied().map(u32::from_be_bytes);
@@ -32,11 +34,11 @@ impl CookieSecret {
         Some((self.issue(client, address, now_s), is_valid))
     }
 
-    fn issue(&self, client: &[u8; 8], address: IpAddr, at_s: u32) -> Cookie {
+    fn issue(&self, client: &[u8; 8], address: IpAddr, issued_s: u32) -> Cookie {
         let mut cookie = [0; 24];
         cookie[..8].copy_from_slice(client);
         cookie[8] = 1;
-        cookie[12..16].copy_from_slice(&at_s.to_be_bytes());
+        cookie[12..16].copy_from_slice(&issued_s.to_be_bytes());
         let mut hasher = SipHasher24::new_with_key(&self.0);
         hasher.write(&cookie[..16]);
         match address {

@@ -1,7 +1,7 @@
 //! The zone signer: adds DNSKEY, CDS, CDNSKEY, NSEC and RRSIG records to a zone (RFC 4035 §2).
 //!
-//! The result depends only on the zone and the [`Signer`]. So all nodes compute identical records without coordination, and
-//! a secondary can take each IXFR from a different node. Earlier versions only save work.
+//! The result depends only on the zone and the [`Signer`]. So all nodes compute identical records without
+//! coordination, and a secondary can take each IXFR from a different node. Earlier versions only save work.
 
 mod key;
 
@@ -10,15 +10,16 @@ use std::collections::BTreeSet;
 pub use self::key::{Key, ds, key_tag};
 use crate::{Change, Name, RrSet, Zone, ZoneError, rtype, zone::nsec_index::NsecIndex};
 
-/// Signatures at one owner. More might not fit one record set, and one owner must not make the whole zone unsignable.
+/// Maximum number of signatures at one owner. More might not fit in one record set, and one owner must not
+/// make the whole zone unsignable.
 const SIGNATURES_MAX: usize = 180;
 
 /// The keys and parameters that one version of a zone is signed with.
 #[derive(Debug, Clone)]
 pub struct Signer {
-    /// Sign the DNSKEY, CDS and CDNSKEY records.
+    /// The keys that sign the DNSKEY, CDS and CDNSKEY records.
     pub ksks: Vec<Key>,
-    /// Sign all other records.
+    /// The keys that sign all other records.
     pub zsks: Vec<Key>,
     /// The DNSKEY records to publish, including keys that do not sign.
     pub dnskeys: Vec<Box<[u8]>>,
@@ -46,18 +47,18 @@ impl Signer {
         Ok(signed)
     }
 
-    /// Signs only what differs from `before`, which this signer turned into `signed`.
+    /// Signs only the names that changed since `previous`. `signed` is this signer's output for `previous`.
     ///
     /// # Errors
-    /// As [`Signer::sign`].
-    pub fn sign_changes(&self, zone: &Zone, before: &Zone, signed: &Zone) -> Result<Zone, ZoneError> {
-        let mut names = zone.changed_names(before);
+    /// Same as [`Signer::sign`].
+    pub fn sign_changes(&self, zone: &Zone, previous: &Zone, signed: &Zone) -> Result<Zone, ZoneError> {
+        let mut names = zone.changed_names(previous);
         let affects_subtree = |name| {
-            occludes(zone, name) != occludes(before, name)
-                && before.has_names_below(name)
+            occludes(zone, name) != occludes(previous, name)
+                && previous.has_names_below(name)
                 && zone.has_names_below(name)
         };
-        let is_local = nsec_ttl(zone) == nsec_ttl(before) && !names.iter().any(affects_subtree);
+        let is_local = nsec_ttl(zone) == nsec_ttl(previous) && !names.iter().any(affects_subtree);
         let Some(mut index) = signed.nsec_index.clone().filter(|_| is_local) else {
             return self.sign(zone, Some(signed));
         };
@@ -75,7 +76,7 @@ impl Signer {
         Ok(if signed.needs_merge() { signed.merged() } else { signed })
     }
 
-    /// Everything that the signed zone has at one name.
+    /// Returns all record sets of the signed zone at `name`.
     fn signed_sets(&self, zone: &Zone, index: &NsecIndex, name: &Name, cache: Option<&Zone>) -> Vec<RrSet> {
         let mut sets = zone.rrsets_at(name);
         sets.retain(|set| !is_generated(set.rtype));
@@ -89,7 +90,8 @@ impl Signer {
             .iter()
             .map(|set| set.rtype)
             .filter(|&rtype| !is_cut || matches!(rtype, rtype::NS | rtype::DS));
-        let data = vec![nsec(next, &types.chain([rtype::RRSIG, rtype::NSEC]).collect())];
+        let bitmap_types = types.chain([rtype::RRSIG, rtype::NSEC]).collect();
+        let data = vec![nsec(next, &bitmap_types)];
         sets.push(RrSet { owner: name.clone(), rtype: rtype::NSEC, ttl: nsec_ttl(zone), data });
         sets.sort_by_key(|set| set.rtype);
         let authoritative = sets.iter().filter(|set| !is_cut || matches!(set.rtype, rtype::DS | rtype::NSEC));
@@ -103,7 +105,8 @@ impl Signer {
         sets
     }
 
-    /// The zone's own DNSKEY records stay, so that another provider's keys can be published during a migration.
+    /// Adds the DNSKEY, CDS and CDNSKEY sets. The zone's stored DNSKEY records are kept, so that another
+    /// provider's keys can be published during a migration.
     fn add_keys(&self, apex: &Name, sets: &mut Vec<RrSet>) {
         let foreign = sets.iter().filter(|set| set.rtype == rtype::DNSKEY).flat_map(|set| &set.data);
         let dnskeys: BTreeSet<_> = foreign.chain(&self.dnskeys).cloned().collect();
@@ -161,12 +164,13 @@ fn occludes(zone: &Zone, name: &Name) -> bool {
 fn needs_nsec(zone: &Zone, name: &Name) -> bool {
     let mut ancestors = std::iter::successors(name.parent(), Name::parent);
     zone.node(name.as_wire()).is_some_and(|node| node.all_sets().any(|(rtype, _)| !is_generated(rtype)))
-        && !ancestors.any(|above| zone.is_special(above.depth()) && occludes(zone, &above))
+        && !ancestors
+            .any(|ancestor| zone.may_have_cut_or_dname(ancestor.depth()) && occludes(zone, &ancestor))
 }
 
-/// RFC 9077.
+/// NSEC records use the zone's negative TTL (RFC 9077).
 fn nsec_ttl(zone: &Zone) -> u32 {
-    zone.negative().map_or(0, |soa| soa.ttl())
+    zone.negative_soa().map_or(0, |soa| soa.ttl())
 }
 
 /// The data of an NSEC record (RFC 4034 §4.1).
@@ -174,7 +178,8 @@ fn nsec(next: &Name, types: &BTreeSet<u16>) -> Box<[u8]> {
     let mut data = next.as_wire().to_vec();
     let types: Vec<[u8; 2]> = types.iter().map(|rtype| rtype.to_be_bytes()).collect();
     for window in types.chunk_by(|a, b| a[0] == b[0]) {
-        let (mut bitmap, mut length) = ([0_u8; 32], 0);
+        let mut bitmap = [0_u8; 32];
+        let mut length = 0;
         for [_, low] in window {
             bitmap[usize::from(low / 8)] |= 0x80 >> (low % 8);
             length = low / 8 + 1;

@@ -1,8 +1,8 @@
-//! The seeded hash of names, built label by label from the right, so that one pass over a name yields the hash
-//! of each of its ancestors.
+//! Seeded hashing of names. Labels are hashed from the right, so one pass over a name also yields the hashes
+//! of all its ancestors.
 //!
-//! The seed is random for the process and the same for all zones: a query is hashed once, whichever zone it
-//! belongs to, and nobody outside can choose names that collide.
+//! The seed is random per process and shared by all zones. A query is therefore hashed only once, and an
+//! attacker cannot choose colliding names.
 
 use std::{
     hash::{BuildHasher as _, Hasher as _},
@@ -13,7 +13,7 @@ use foldhash::quality::RandomState;
 
 static SEED: LazyLock<RandomState> = LazyLock::new(RandomState::default);
 
-/// Hash of the root, from which every other begins.
+/// Hash of the root, and the initial value for all other names.
 pub(crate) const ROOT: u32 = 0;
 
 /// A handle on the process's seed, fetched once for a pass over a name.
@@ -25,7 +25,7 @@ impl Seed {
         Seed(&SEED)
     }
 
-    /// The hash of `label` (lower case) below the name that `parent` is the hash of.
+    /// Returns the hash of a child name, given its parent's hash and its lowercase first label.
     pub(crate) fn extend(self, parent: u32, label: &[u8]) -> u32 {
         let mut hasher = self.0.build_hasher();
         hasher.write_u32(parent);
@@ -33,10 +33,10 @@ impl Seed {
         fold(hasher.finish())
     }
 
-    /// The hash of a whole name in wire form, lower case.
-    pub(crate) fn name(self, wire: &[u8]) -> u32 {
+    /// Hashes a whole name in lowercase wire format.
+    pub(crate) fn hash_name(self, wire: &[u8]) -> u32 {
         match crate::name::split_first(wire) {
-            Some((label, parent)) => self.extend(self.name(parent), label),
+            Some((label, parent)) => self.extend(self.hash_name(parent), label),
             None => ROOT,
         }
     }

@@ -1,16 +1,15 @@
-//! A name as it stands in a message: its labels, where each of them can be pointed at, and the hash of each of
-//! its ancestors.
+//! A name parsed from a message, with the message offset of each label and the hash of each ancestor.
 //!
-//! The same reader takes the question of a query and the target of an alias that was just written into the
-//! reply, so following an alias needs no second notion of a name. Depths count labels from the root: the root is
-//! at depth 0, the whole name at [`Labels::depth`].
+//! The same type holds the query name and a CNAME target that was just written to the reply, so following a
+//! CNAME needs no second representation. Depths count labels from the root: the root is at depth 0, the whole
+//! name at [`Labels::depth`].
 
 use crate::{
     hash::{self, Seed},
     name::{LABEL_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX},
 };
 
-/// Octets before this one can be pointed at (RFC 1035 §4.1.4).
+/// Compression pointers can only reach offsets below this one (RFC 1035 §4.1.4).
 pub(crate) const POINTER_END: usize = 0x4000;
 
 /// A name read from a message.
@@ -19,11 +18,11 @@ pub(crate) struct Labels {
     wire: [u8; NAME_BYTES_MAX + 1],
     length: usize,
     depth: usize,
-    /// Where each label, the leftmost first, begins in `wire`; the root last.
+    /// Offset of each label in `wire`, from the leftmost label to the root.
     starts: [u8; LABELS_MAX + 1],
-    /// Where each label, the leftmost first, begins in the message; the root last.
-    places: [u16; LABELS_MAX + 1],
-    /// By depth.
+    /// Offset of each label in the message, from the leftmost label to the root.
+    message_offsets: [u16; LABELS_MAX + 1],
+    /// Hash of each ancestor, indexed by depth.
     hashes: [u32; LABELS_MAX + 1],
 }
 
@@ -34,47 +33,52 @@ impl Default for Labels {
             length: 0,
             depth: 0,
             starts: [0; LABELS_MAX + 1],
-            places: [0; LABELS_MAX + 1],
+            message_offsets: [0; LABELS_MAX + 1],
             hashes: [hash::ROOT; LABELS_MAX + 1],
         }
     }
 }
 
 impl Labels {
-    /// The name at `at`, which may be compressed; `None` if there is none.
-    pub(crate) fn of(message: &[u8], at: usize) -> Option<Labels> {
+    /// Parses the possibly compressed name at `offset`. Returns `None` if it is malformed.
+    pub(crate) fn from_message(message: &[u8], offset: usize) -> Option<Labels> {
         let mut name = Labels::default();
-        name.read(message, at, true)?;
+        name.read(message, offset, true)?;
         Some(name)
     }
 
-    /// Becomes the name at `at` and returns where that ends; `None` if there is none.
+    /// Parses the name at `offset` into `self` and returns its end offset, or `None` if it is malformed.
     ///
-    /// It is read in place, since it is large, and few of its octets are used by most names. A pointer must point
-    /// before everything read so far, so that no chain of them is endless.
-    pub(crate) fn read(&mut self, message: &[u8], at: usize, pointers: bool) -> Option<usize> {
-        (self.length, self.depth) = (0, 0);
-        let end = self.collect(message, at, pointers)?;
+    /// Parsing is in place because the struct is large and most names use little of it. A compression pointer
+    /// must point before everything read so far, which rules out loops.
+    pub(crate) fn read(&mut self, message: &[u8], offset: usize, allow_pointers: bool) -> Option<usize> {
+        self.length = 0;
+        self.depth = 0;
+        let end = self.read_labels(message, offset, allow_pointers)?;
         self.wire.get_mut(..self.length)?.make_ascii_lowercase();
-        self.hash();
+        self.compute_hashes();
         Some(end)
     }
 
-    fn collect(&mut self, message: &[u8], from: usize, pointers: bool) -> Option<usize> {
-        let (mut at, mut earliest, mut end) = (from, from, None);
-        // Each turn takes a label or follows a pointer that points further back than the last.
+    fn read_labels(&mut self, message: &[u8], start: usize, allow_pointers: bool) -> Option<usize> {
+        let mut offset = start;
+        let mut earliest = start;
+        let mut end = None;
+        // Each iteration reads a label or follows a pointer that points further back than the previous one.
         for _ in 0..2 * (LABELS_MAX + 1) {
-            let length = usize::from(*message.get(at)?);
+            let length = usize::from(*message.get(offset)?);
             if length > LABEL_BYTES_MAX {
-                let to = pointer(message, at).filter(|&to| pointers && to < earliest)?;
-                end = end.or(Some(at + 2));
-                (at, earliest) = (to, to);
+                let target =
+                    read_pointer(message, offset).filter(|&target| allow_pointers && target < earliest)?;
+                end = end.or(Some(offset + 2));
+                offset = target;
+                earliest = target;
                 continue;
             }
-            self.push(message.get(at..=at + length)?, at)?;
-            at += 1 + length;
+            self.push(message.get(offset..=offset + length)?, offset)?;
+            offset += 1 + length;
             if length == 0 {
-                return end.or(Some(at));
+                return end.or(Some(offset));
             }
             self.depth += 1;
         }
@@ -82,19 +86,19 @@ impl Labels {
     }
 
     /// Appends a label with its length octet.
-    fn push(&mut self, label: &[u8], at: usize) -> Option<()> {
+    fn push(&mut self, label: &[u8], offset: usize) -> Option<()> {
         let end = self.length + label.len();
         if end > NAME_BYTES_MAX {
             return None;
         }
         self.wire.get_mut(self.length..end)?.copy_from_slice(label);
         *self.starts.get_mut(self.depth)? = u8::try_from(self.length).ok()?;
-        *self.places.get_mut(self.depth)? = u16::try_from(at).ok()?;
+        *self.message_offsets.get_mut(self.depth)? = u16::try_from(offset).ok()?;
         self.length = end;
         Some(())
     }
 
-    fn hash(&mut self) {
+    fn compute_hashes(&mut self) {
         let seed = Seed::get();
         let mut hash = hash::ROOT;
         let mut end = self.length.saturating_sub(1);
@@ -111,7 +115,7 @@ impl Labels {
         self.depth
     }
 
-    /// Octets in uncompressed wire form.
+    /// Length in uncompressed wire format.
     pub(crate) fn length(&self) -> usize {
         self.length
     }
@@ -120,7 +124,7 @@ impl Labels {
         self.depth.saturating_sub(depth)
     }
 
-    /// Wire form, lower case, of the ancestor at `depth`.
+    /// The ancestor at `depth`, in lowercase wire format.
     pub(crate) fn suffix(&self, depth: usize) -> &[u8] {
         let start = usize::from(self.starts[self.index(depth)]);
         self.wire.get(start..self.length).unwrap_or_default()
@@ -131,13 +135,12 @@ impl Labels {
         self.hashes.get(depth).copied().unwrap_or(hash::ROOT)
     }
 
-    /// Where the ancestor at `depth` can be pointed at in the message; it may be beyond what a pointer reaches.
-    pub(crate) fn place(&self, depth: usize) -> u16 {
-        self.places[self.index(depth)]
+    /// Message offset of the ancestor at `depth`. It may be beyond the range of a compression pointer.
+    pub(crate) fn offset_at(&self, depth: usize) -> u16 {
+        self.message_offsets[self.index(depth)]
     }
 
-    /// Whether this is the same name.
-    pub(crate) fn is(&self, other: &Labels) -> bool {
+    pub(crate) fn is_same_name(&self, other: &Labels) -> bool {
         self.hash_at(self.depth) == other.hash_at(other.depth)
             && self.suffix(self.depth) == other.suffix(other.depth)
     }
@@ -150,8 +153,8 @@ impl Labels {
     }
 }
 
-fn pointer(message: &[u8], at: usize) -> Option<usize> {
-    let high = *message.get(at)?;
-    let low = *message.get(at + 1)?;
+fn read_pointer(message: &[u8], offset: usize) -> Option<usize> {
+    let high = *message.get(offset)?;
+    let low = *message.get(offset + 1)?;
     (high >= 0xc0).then_some(usize::from(high & 0x3f) << 8 | usize::from(low))
 }

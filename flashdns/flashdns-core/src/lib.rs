@@ -1,18 +1,18 @@
-//! The data plane of FlashDNS without its sockets: zones go in as record sets, answers come out as packets.
+//! The I/O-free data plane of FlashDNS: compiles zones from record sets and answers query packets.
 //!
-//! It exists apart from the server so that all of it can be tested, fuzzed and measured without I/O. A [`Zone`]
-//! is compiled once into an immutable snapshot and changed by making another that shares what did not change; a
-//! [`Catalog`] is the set of zones that is served; [`answer()`] turns one query into one reply.
+//! It is separate from the server so that it can be tested, fuzzed and benchmarked without I/O. A [`Zone`] is
+//! an immutable compiled snapshot; an update creates a new one that shares the unchanged data. A [`Catalog`]
+//! is the set of served zones, and [`answer()`] turns one query into one reply.
 //!
 //! Invariants:
-//! - Answering allocates nothing, takes no lock, cannot panic, and is bounded: every loop has a limit that does
-//!   not depend on the sender.
-//! - A zone never changes. An answer comes from one [`Catalog`], hence from one version of every zone.
-//! - A change costs what it changes, not what the zone holds.
-//! - No clock, no I/O, no threads. The only randomness is the seed of the hash tables, which no answer shows.
+//! - Answering does not allocate, lock or panic, and every loop has a bound that the sender cannot raise.
+//! - Zones are immutable. A reply is built from one [`Catalog`], hence from one version of every zone.
+//! - The cost of an update depends on the size of the change, not of the zone.
+//! - No clock, I/O or threads. The only randomness is the hash table seed, which replies do not reveal.
 //!
-//! [`dnssec`] signs a zone ahead of time, so a signed answer only copies more records. [`message`], [`tsig`] and
-//! [`update`] serve transfers and dynamic updates; they allocate and are not on the query path. It is not a resolver.
+//! [`dnssec`] signs a zone ahead of time, so a signed answer only copies more records. [`message`], [`tsig`]
+//! and [`update`] serve transfers and dynamic updates; they allocate and are not on the query path. It is not
+//! a resolver.
 #![forbid(unsafe_code)]
 
 mod answer;

@@ -1,6 +1,7 @@
-//! Whole DNS messages (RFC 1035 §4) as owned values, for transfers, updates and NOTIFY. Queries do not use this module.
+//! Whole DNS messages (RFC 1035 §4) as owned values, for transfers, updates and NOTIFY. Queries do not use
+//! this module.
 
-use crate::{Name, RrSet, answer::OUR_UDP_BYTES, labels::Labels, rdata, rtype};
+use crate::{Name, RrSet, answer::ADVERTISED_UDP_BYTES, labels::Labels, rdata, rtype};
 
 /// Operation codes.
 pub mod opcode {
@@ -17,7 +18,7 @@ const RESPONSE: u16 = 0x8000;
 const AUTHORITATIVE: u16 = 0x0400;
 const TRUNCATED: u16 = 0x0200;
 const RECURSION_DESIRED: u16 = 0x0100;
-/// Opcode and RD.
+/// The flags that a response copies from its request: opcode and RD.
 const ECHOED: u16 = 0x7900;
 
 /// Response codes (RFC 1035 §4.1.1, RFC 2136 §2.2).
@@ -128,7 +129,7 @@ impl Message {
         let opt = self.udp_payload().map(|_| Record {
             owner: Name::root(),
             rtype: rtype::OPT,
-            class: OUR_UDP_BYTES,
+            class: ADVERTISED_UDP_BYTES,
             ttl: 0,
             data: Box::default(),
         });
@@ -181,12 +182,14 @@ impl Message {
         Some(Message { id: reader.u16()?, flags: reader.u16()?, ..Message::default() })
     }
 
-    /// `None` if the message is malformed.
+    /// Parses a message. Returns `None` if it is malformed.
     pub fn parse(wire: &[u8]) -> Option<Message> {
         let mut message = Message::parse_header(wire)?;
-        let mut reader = Reader { wire, at: 4 };
-        let [questions, answers, authority, additional] =
-            [reader.u16()?, reader.u16()?, reader.u16()?, reader.u16()?];
+        let mut reader = Reader { wire, offset: 4 };
+        let questions = reader.u16()?;
+        let answers = reader.u16()?;
+        let authority = reader.u16()?;
+        let additional = reader.u16()?;
         message.question = match questions {
             0 => None,
             1 => Some(reader.question()?),
@@ -195,9 +198,10 @@ impl Message {
         message.answers = (0..answers).map(|_| reader.record()).collect::<Option<_>>()?;
         message.authority = (0..authority).map(|_| reader.record()).collect::<Option<_>>()?;
         for remaining in (0..additional).rev() {
-            let (at, record) = (reader.at, reader.record()?);
+            let offset = reader.offset;
+            let record = reader.record()?;
             match (record.rtype, remaining) {
-                (rtype::TSIG, 0) => message.tsig = Some((at, record)),
+                (rtype::TSIG, 0) => message.tsig = Some((offset, record)),
                 (rtype::TSIG, _) => return None,
                 _ => message.additional.push(record),
             }
@@ -225,17 +229,17 @@ impl Message {
 /// A bounds-checked cursor.
 pub(crate) struct Reader<'a> {
     wire: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(wire: &'a [u8]) -> Reader<'a> {
-        Reader { wire, at: 0 }
+        Reader { wire, offset: 0 }
     }
 
     fn take(&mut self, length: usize) -> Option<&'a [u8]> {
-        let bytes = self.wire.get(self.at..)?.get(..length)?;
-        self.at += length;
+        let bytes = self.wire.get(self.offset..)?.get(..length)?;
+        self.offset += length;
         Some(bytes)
     }
 
@@ -252,13 +256,13 @@ impl<'a> Reader<'a> {
         self.take(length.into())
     }
 
-    /// A name, decompressed, in its original case.
+    /// Reads a name and decompresses it, preserving its case.
     pub(crate) fn name(&mut self) -> Option<Name> {
         let mut labels = Labels::default();
-        self.at = labels.read(self.wire, self.at, true)?;
+        self.offset = labels.read(self.wire, self.offset, true)?;
         let mut name = Vec::with_capacity(labels.length());
         for depth in (0..=labels.depth()).rev() {
-            let label = self.wire.get(usize::from(labels.place(depth))..)?;
+            let label = self.wire.get(usize::from(labels.offset_at(depth))..)?;
             name.extend(label.get(..=usize::from(*label.first()?))?);
         }
         Name::from_wire(&name).ok()
@@ -275,15 +279,17 @@ impl<'a> Reader<'a> {
     }
 
     fn record(&mut self) -> Option<Record> {
-        let (question, ttl, raw) = (self.question()?, self.u32()?, self.length_prefixed()?);
+        let question = self.question()?;
+        let ttl = self.u32()?;
+        let raw = self.length_prefixed()?;
         let (head, names) =
             rdata::legacy_names(question.rtype, raw).filter(|_| !raw.is_empty()).unwrap_or_default();
-        let mut fields = Reader { wire: self.wire.get(..self.at)?, at: self.at - raw.len() };
+        let mut fields = Reader { wire: self.wire.get(..self.offset)?, offset: self.offset - raw.len() };
         let mut data = fields.take(head)?.to_vec();
         for _ in 0..names {
             data.extend(fields.name()?.as_wire());
         }
-        data.extend(fields.wire.get(fields.at..)?);
+        data.extend(fields.wire.get(fields.offset..)?);
         Some(Record { ttl, data: data.into(), ..question })
     }
 }

@@ -1,7 +1,8 @@
-//! Domain names in wire form (RFC 1035 §3.1), with the case they were given in.
+//! Case-preserving domain names in wire format (RFC 1035 §3.1).
 //!
-//! Equality, order and hash ignore ASCII case (RFC 4343); the order is the canonical one (RFC 4034 §6.1).
-//! Presentation form is always absolute when printed. No IDNA: letters beyond ASCII are refused, with a hint.
+//! Equality, ordering and hashing ignore ASCII case (RFC 4343), and the ordering is canonical (RFC 4034
+//! §6.1). Names are always displayed as absolute. IDNA is not supported: non-ASCII characters are rejected
+//! with a hint.
 
 use std::{
     cmp::Ordering,
@@ -10,21 +11,21 @@ use std::{
     str::FromStr,
 };
 
-/// Octets of a label (RFC 1035 §2.3.4).
+/// Maximum length of a label (RFC 1035 §2.3.4).
 pub(crate) const LABEL_BYTES_MAX: usize = 63;
-/// Octets of a name in wire form, the root's zero included (RFC 1035 §2.3.4).
+/// Maximum length of a name in wire format, including the root label (RFC 1035 §2.3.4).
 pub(crate) const NAME_BYTES_MAX: usize = 255;
-/// Labels of a name without the root: each takes two octets at least.
+/// Maximum number of labels, excluding the root. Each label takes at least two octets.
 pub(crate) const LABELS_MAX: usize = 127;
 
 /// An absolute domain name.
 #[derive(Clone)]
 pub struct Name(Box<[u8]>);
 
-/// Why bytes or text are no domain name.
+/// An error from parsing a domain name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing at all.
+    /// The input is empty.
     #[error("empty name; the root is \".\"")]
     Empty,
     /// Two dots in a row, or one at the start.
@@ -38,15 +39,15 @@ pub enum NameError {
     LongLabel {
         /// The name as given.
         text: String,
-        /// Octets of the label.
+        /// Length of the label in octets.
         found: usize,
     },
-    /// More than 255 octets in all.
+    /// The name is longer than 255 octets.
     #[error("{text:?} takes {found} octets in wire form; at most 255 are allowed")]
     LongName {
-        /// The name as given, cut short.
+        /// The name as given, truncated.
         text: String,
-        /// Octets in wire form.
+        /// Length in wire format.
         found: usize,
     },
     /// A backslash that is not followed by a character or a decimal octet.
@@ -55,7 +56,7 @@ pub enum NameError {
         /// The name as given.
         text: String,
     },
-    /// A space, a control character, a quote or the like that would have to be escaped.
+    /// An unescaped space, control character, quote, parenthesis or semicolon.
     #[error("{text:?} has {found:?}, which must be written as an escape (\\DDD)")]
     Character {
         /// The name as given.
@@ -63,7 +64,7 @@ pub enum NameError {
         /// The first such character.
         found: char,
     },
-    /// A letter beyond ASCII.
+    /// A non-ASCII character.
     #[error("{text:?} has {found:?}; write internationalized names in their ASCII form (xn--…)")]
     NotAscii {
         /// The name as given.
@@ -76,23 +77,24 @@ pub enum NameError {
     Wire,
 }
 
-/// The first label and the rest of a wire name; `None` at the root (or at the end of what is no name).
+/// Splits a wire-format name into its first label and the rest. Returns `None` for the root or truncated
+/// input.
 pub(crate) fn split_first(wire: &[u8]) -> Option<(&[u8], &[u8])> {
     let (&length, rest) = wire.split_first()?;
     if length == 0 { None } else { rest.split_at_checked(usize::from(length)) }
 }
 
-/// Octets of the uncompressed name that `bytes` begin with; `None` if they do not begin with one.
+/// Returns the length of the uncompressed name at the start of `bytes`, or `None` if it is malformed.
 pub(crate) fn wire_length(bytes: &[u8]) -> Option<usize> {
-    let mut at = 0;
+    let mut offset = 0;
     for _ in 0..=LABELS_MAX {
-        let length = usize::from(*bytes.get(at)?);
-        at += 1 + length;
-        if length > LABEL_BYTES_MAX || at > NAME_BYTES_MAX || at > bytes.len() {
+        let length = usize::from(*bytes.get(offset)?);
+        offset += 1 + length;
+        if length > LABEL_BYTES_MAX || offset > NAME_BYTES_MAX || offset > bytes.len() {
             return None;
         }
         if length == 0 {
-            return Some(at);
+            return Some(offset);
         }
     }
     None
@@ -104,10 +106,10 @@ impl Name {
         Name(Box::new([0]))
     }
 
-    /// A name from its uncompressed wire form, all of it.
+    /// Parses a name in uncompressed wire format.
     ///
     /// # Errors
-    /// [`NameError::Wire`].
+    /// [`NameError::Wire`] if `wire` is malformed or has trailing bytes.
     pub fn from_wire(wire: &[u8]) -> Result<Name, NameError> {
         match wire_length(wire) {
             Some(length) if length == wire.len() => Ok(Name(wire.into())),
@@ -115,18 +117,19 @@ impl Name {
         }
     }
 
-    /// An absolute name; the final dot may be left out.
+    /// Parses an absolute name. The trailing dot is optional.
     ///
     /// # Errors
-    /// Everything but [`NameError::Wire`].
+    /// If the name or a label is empty or too long, or the text has an invalid character or escape.
     pub fn parse(text: &str) -> Result<Name, NameError> {
         Name::parse_in(text, &Name::root())
     }
 
-    /// A name as in a zone file: absolute with the final dot, else relative to `origin`; `@` is the origin.
+    /// Parses a name as in a zone file: it is absolute with a trailing dot and otherwise relative to
+    /// `origin`. `@` is the origin.
     ///
     /// # Errors
-    /// As [`Name::parse`].
+    /// Same as [`Name::parse`].
     pub fn parse_in(text: &str, origin: &Name) -> Result<Name, NameError> {
         match text {
             "" => Err(NameError::Empty),
@@ -136,14 +139,14 @@ impl Name {
         }
     }
 
-    /// Octets that are in the canonical order of names (RFC 4034 §6.1), to sort many of them.
+    /// Returns a sort key whose byte order is the canonical name order (RFC 4034 §6.1).
     pub(crate) fn canonical_key(&self) -> Vec<u8> {
-        let starts = Starts::of(&self.0);
+        let starts = LabelOffsets::from_wire(&self.0);
         let mut key = Vec::with_capacity(self.0.len() + 4);
         for label in starts.rightmost_first(&self.0) {
             for octet in label {
                 match octet {
-                    // The end of a label is 0 and comes before everything.
+                    // Escape 0 and 1, because 0 terminates a label and must sort first.
                     0 | 1 => key.extend([1, octet + 1]),
                     _ => key.push(octet.to_ascii_lowercase()),
                 }
@@ -153,7 +156,7 @@ impl Name {
         key
     }
 
-    /// Wire form, uncompressed, in the case it was given.
+    /// The uncompressed wire format, in its original case.
     pub fn as_wire(&self) -> &[u8] {
         &self.0
     }
@@ -161,7 +164,7 @@ impl Name {
     /// The same name in lower case.
     #[must_use]
     pub fn to_lowercase(&self) -> Name {
-        // Length octets are at most 63, below 'A': lowering all octets touches letters only.
+        // Length octets are at most 63, which is below 'A', so lowercasing leaves them unchanged.
         Name(self.0.to_ascii_lowercase().into())
     }
 
@@ -188,10 +191,10 @@ impl Name {
     /// Whether this is `other` or below it.
     pub fn is_within(&self, other: &Name) -> bool {
         let Some(extra) = self.0.len().checked_sub(other.0.len()) else { return false };
-        let boundary =
+        let suffixes =
             std::iter::successors(Some(&self.0[..]), |rest| split_first(rest).map(|(_, rest)| rest));
         self.0[extra..].eq_ignore_ascii_case(&other.0)
-            && boundary.take_while(|rest| rest.len() >= other.0.len()).any(|rest| rest.len() == other.0.len())
+            && suffixes.take_while(|rest| rest.len() >= other.0.len()).any(|rest| rest.len() == other.0.len())
     }
 
     /// Whether the first label is `*` (RFC 4592).
@@ -215,22 +218,22 @@ impl<'a> Iterator for Labels<'a> {
 }
 
 /// Reads one possibly escaped octet of presentation form.
-fn octet(text: &str, rest: &mut std::str::Chars<'_>, first: char) -> Result<u8, NameError> {
+fn read_octet(text: &str, rest: &mut std::str::Chars<'_>, first: char) -> Result<u8, NameError> {
     if first != '\\' {
-        return plain(text, first);
+        return unescaped_octet(text, first);
     }
     let escape = || NameError::Escape { text: text.to_owned() };
     let next = rest.next().ok_or_else(escape)?;
     let Some(digit) = next.to_digit(10) else {
-        let is_printed = |octet: &u8| octet.is_ascii_graphic() || *octet == b' ';
-        return u8::try_from(next).ok().filter(is_printed).ok_or_else(escape);
+        let is_printable = |octet: &u8| octet.is_ascii_graphic() || *octet == b' ';
+        return u8::try_from(next).ok().filter(is_printable).ok_or_else(escape);
     };
-    let more = [rest.next(), rest.next()].map(|next| next.and_then(|c| c.to_digit(10)));
-    let [Some(tens), Some(ones)] = more else { return Err(escape()) };
+    let next_digits = [rest.next(), rest.next()].map(|next| next.and_then(|c| c.to_digit(10)));
+    let [Some(tens), Some(ones)] = next_digits else { return Err(escape()) };
     u8::try_from(digit * 100 + tens * 10 + ones).map_err(|_large| escape())
 }
 
-fn plain(text: &str, found: char) -> Result<u8, NameError> {
+fn unescaped_octet(text: &str, found: char) -> Result<u8, NameError> {
     if !found.is_ascii() {
         return Err(NameError::NotAscii { text: text.to_owned(), found });
     }
@@ -243,20 +246,20 @@ fn plain(text: &str, found: char) -> Result<u8, NameError> {
 fn parse(text: &str, origin: &Name) -> Result<Name, NameError> {
     let mut wire = Vec::with_capacity(text.len() + 2 + origin.0.len());
     wire.push(0);
-    let mut label = 0;
+    let mut label_start = 0;
     let mut chars = text.chars();
-    while let Some(found) = chars.next() {
-        if found == '.' {
-            close_label(text, &mut wire, label)?;
-            label = wire.len();
+    while let Some(character) = chars.next() {
+        if character == '.' {
+            close_label(text, &mut wire, label_start)?;
+            label_start = wire.len();
             wire.push(0);
         } else {
-            wire.push(octet(text, &mut chars, found)?);
+            wire.push(read_octet(text, &mut chars, character)?);
         }
     }
-    let absolute = label + 1 == wire.len();
+    let absolute = label_start + 1 == wire.len();
     if !absolute {
-        close_label(text, &mut wire, label)?;
+        close_label(text, &mut wire, label_start)?;
         wire.extend_from_slice(&origin.0);
     }
     if wire.len() > NAME_BYTES_MAX {
@@ -266,12 +269,12 @@ fn parse(text: &str, origin: &Name) -> Result<Name, NameError> {
     Ok(Name(wire.into()))
 }
 
-fn close_label(text: &str, wire: &mut [u8], label: usize) -> Result<(), NameError> {
-    let found = wire.len() - label - 1;
+fn close_label(text: &str, wire: &mut [u8], label_start: usize) -> Result<(), NameError> {
+    let found = wire.len() - label_start - 1;
     match u8::try_from(found) {
         Ok(0) => Err(NameError::EmptyLabel { text: text.to_owned() }),
         Ok(length) if found <= LABEL_BYTES_MAX => {
-            wire[label] = length;
+            wire[label_start] = length;
             Ok(())
         }
         _ => Err(NameError::LongLabel { text: text.to_owned(), found }),
@@ -337,30 +340,32 @@ impl PartialOrd for Name {
 
 impl Ord for Name {
     fn cmp(&self, other: &Name) -> Ordering {
-        let (mine, others) = (Starts::of(&self.0), Starts::of(&other.0));
+        let own_starts = LabelOffsets::from_wire(&self.0);
+        let other_starts = LabelOffsets::from_wire(&other.0);
         let lower = u8::to_ascii_lowercase;
-        for (a, b) in mine.rightmost_first(&self.0).zip(others.rightmost_first(&other.0)) {
+        for (a, b) in own_starts.rightmost_first(&self.0).zip(other_starts.rightmost_first(&other.0)) {
             let order = a.iter().map(lower).cmp(b.iter().map(lower));
             if order.is_ne() {
                 return order;
             }
         }
-        mine.count.cmp(&others.count)
+        own_starts.count.cmp(&other_starts.count)
     }
 }
 
-/// Where the labels of a name begin, so that it can be read from the right without allocating.
-struct Starts {
-    at: [u8; LABELS_MAX],
+/// The label offsets of a name, for iterating from the right without allocating.
+struct LabelOffsets {
+    offsets: [u8; LABELS_MAX],
     count: usize,
 }
 
-impl Starts {
-    fn of(wire: &[u8]) -> Starts {
-        let mut starts = Starts { at: [0; LABELS_MAX], count: 0 };
+impl LabelOffsets {
+    fn from_wire(wire: &[u8]) -> LabelOffsets {
+        let mut starts = LabelOffsets { offsets: [0; LABELS_MAX], count: 0 };
         let mut rest = wire;
-        while let (Some((_, after)), Some(at)) = (split_first(rest), starts.at.get_mut(starts.count)) {
-            *at = u8::try_from(wire.len() - rest.len()).unwrap_or(u8::MAX);
+        while let (Some((_, after)), Some(offset)) = (split_first(rest), starts.offsets.get_mut(starts.count))
+        {
+            *offset = u8::try_from(wire.len() - rest.len()).unwrap_or(u8::MAX);
             starts.count += 1;
             rest = after;
         }
@@ -368,7 +373,7 @@ impl Starts {
     }
 
     fn rightmost_first<'a>(&'a self, wire: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
-        let starts = self.at.iter().take(self.count).rev();
-        starts.filter_map(|&at| split_first(wire.get(usize::from(at)..)?).map(|(label, _)| label))
+        let starts = self.offsets.iter().take(self.count).rev();
+        starts.filter_map(|&offset| split_first(wire.get(usize::from(offset)..)?).map(|(label, _)| label))
     }
 }

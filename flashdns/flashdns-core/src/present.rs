@@ -1,10 +1,10 @@
-//! Presentation form: types, record data and whole zone files as text, and back (RFC 1035 §5, RFC 3597 §5).
+//! Parses and formats the presentation format of types, RDATA and zone files (RFC 1035 §5, RFC 3597 §5).
 //!
-//! One table says what the data of each type is made of (`types`), and one module reads and writes each part
-//! (`field`). Around them are the two places that text comes from: zone files, where RFC 1035 holds, and people and
-//! programs, who mean what they type. Every refusal says what would be accepted.
+//! `types` lists the fields of each record type, and `field` parses and formats each field. Text has two
+//! sources: zone files, which follow RFC 1035, and API or CLI input, which is taken more literally. Every
+//! error states what would be accepted.
 //!
-//! All of it is for the control plane: it allocates, and no packet comes here.
+//! This module belongs to the control plane: it allocates and is not on the query path.
 
 mod data;
 mod encoding;
@@ -27,27 +27,27 @@ pub use self::{
 };
 use crate::rtype;
 
-/// Whether `octets` are data of its type: uncompressed, complete, with nothing behind it.
+/// Whether `octets` is valid RDATA for `rtype`: uncompressed, complete and without trailing bytes.
 pub fn data_is_valid(rtype: u16, octets: &[u8]) -> bool {
     data::check(rtype, octets).is_ok()
 }
 
-/// Why a text is no type of a record.
+/// An error from parsing a record type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TypeError {
-    /// No mnemonic, no `TYPE123`.
+    /// The text is neither a mnemonic nor of the form `TYPE123`.
     #[error("unknown type {found:?}; use a mnemonic such as AAAA, or a number such as TYPE123")]
     Unknown {
         /// The text.
         found: String,
     },
-    /// Only asked for, or only in packets.
+    /// A query type or pseudo-record type, which cannot be stored in a zone.
     #[error("type {found} cannot be in a zone; it is a query type or pseudo-record")]
     NotData {
         /// The type.
         found: String,
     },
-    /// What some providers have in place of a record, and no name server can send.
+    /// A provider-specific alias such as `ALIAS`, which is not a DNS type.
     #[error(
         "{found} is a provider-specific alias, not a DNS type; use A and AAAA records, or a CNAME below the zone apex"
     )]
@@ -57,20 +57,20 @@ pub enum TypeError {
     },
 }
 
-/// What a type is called: its mnemonic, or `TYPE123` (RFC 3597 §5).
+/// Returns the type's mnemonic, or `TYPE123` if it has none (RFC 3597 §5).
 pub fn type_name(rtype: u16) -> String {
     types::mnemonic(rtype).map_or_else(|| format!("TYPE{rtype}"), str::to_owned)
 }
 
-/// The number of a type that records can have; case does not matter.
+/// Parses the name of a record type, ignoring case.
 ///
 /// # Errors
-/// [`TypeError`].
+/// If the type is unknown, provider-specific or cannot be stored in a zone.
 pub fn parse_type(text: &str) -> Result<u16, TypeError> {
-    let shown = || text.chars().take(32).collect();
+    let excerpt = || text.chars().take(32).collect();
     if ["ALIAS", "ANAME", "AWS"].iter().any(|alias| alias.eq_ignore_ascii_case(text)) {
-        return Err(TypeError::Alias { found: shown() });
+        return Err(TypeError::Alias { found: excerpt() });
     }
-    let rtype = types::number(text.as_bytes()).ok_or_else(|| TypeError::Unknown { found: shown() })?;
+    let rtype = types::number(text.as_bytes()).ok_or_else(|| TypeError::Unknown { found: excerpt() })?;
     if rtype::is_data(rtype) { Ok(rtype) } else { Err(TypeError::NotData { found: type_name(rtype) }) }
 }

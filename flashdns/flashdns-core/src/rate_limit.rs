@@ -1,7 +1,7 @@
 //! Response rate limiting (RRL), which makes the server useless as an amplifier for spoofed UDP queries.
 //!
-//! Equivalent responses to one /24 or /56 share a counter that restarts each second. The table has a fixed size and no locks.
-//! A collision restarts a counter, so it never limits an innocent client.
+//! Equivalent responses to one /24 or /56 share a counter that restarts each second. The table has a fixed
+//! size and no locks. A collision restarts a counter, so it never limits an innocent client.
 
 use std::{
     hash::BuildHasher as _,
@@ -12,7 +12,7 @@ use std::{
 use foldhash::quality::RandomState;
 
 const SLOTS: usize = 1 << 16;
-/// The low bits of a slot count; the others identify the flow and the second.
+/// The low bits of a slot hold the count; the high bits identify the flow and the second.
 const COUNT_MASK: u64 = (1 << 24) - 1;
 
 /// Counters that all workers share.
@@ -32,7 +32,8 @@ pub(crate) enum Verdict {
 }
 
 impl RateLimiter {
-    /// Allows `per_second` responses. Of the excess, every `slip`th is truncated and the rest is dropped; 0 drops all.
+    /// Allows `per_second` responses. Of the excess, every `slip`th is truncated and the rest is dropped; 0
+    /// drops all.
     pub fn new(per_second: u32, slip: u32) -> RateLimiter {
         let slots = (0..SLOTS).map(|_| AtomicU64::new(0)).collect();
         RateLimiter {
@@ -50,10 +51,13 @@ impl RateLimiter {
         };
         let hash = self.hasher.hash_one((network, response, now_s));
         let [low, high, ..] = hash.to_le_bytes();
-        let (slot, tag) = (&self.slots[usize::from(u16::from_le_bytes([low, high]))], hash & !COUNT_MASK);
-        // A lost update between workers lets one more response through, which is cheaper than a locked instruction.
-        let before = slot.load(Relaxed);
-        let count = if before & !COUNT_MASK == tag { ((before & COUNT_MASK) + 1).min(COUNT_MASK) } else { 1 };
+        let slot = &self.slots[usize::from(u16::from_le_bytes([low, high]))];
+        let tag = hash & !COUNT_MASK;
+        // A lost update between workers lets one more response through, which is cheaper than a locked
+        // instruction.
+        let previous = slot.load(Relaxed);
+        let count =
+            if previous & !COUNT_MASK == tag { ((previous & COUNT_MASK) + 1).min(COUNT_MASK) } else { 1 };
         slot.store(tag | count, Relaxed);
         if count <= self.per_second {
             Verdict::Send

@@ -1,8 +1,8 @@
-//! Record sets and changes as they go into a zone: owned, uncompressed, in no particular order.
+//! Record sets and changes as input to a zone: owned, uncompressed and unordered.
 
 use crate::{Name, rtype};
 
-/// Everything of one owner and type (RFC 2181 §5), class IN.
+/// All records with the same owner and type (RFC 2181 §5), in class IN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RrSet {
     /// Owner.
@@ -18,9 +18,9 @@ pub struct RrSet {
 /// One change of a zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// The set takes the place of the one with its owner and type, or is new.
+    /// Adds the set, replacing any set with the same owner and type.
     Put(RrSet),
-    /// The set of this owner and type goes, if it is there.
+    /// Deletes the set with this owner and type, if it exists.
     Delete {
         /// Owner.
         owner: Name,
@@ -48,7 +48,7 @@ impl Change {
 }
 
 impl RrSet {
-    /// The serial, if this is a start of authority (RFC 1035 §3.3.13).
+    /// The serial, if this is an SOA set (RFC 1035 §3.3.13).
     pub fn serial(&self) -> Option<u32> {
         let data = self.data.first().filter(|_| self.rtype == rtype::SOA)?;
         let numbers = data.last_chunk::<20>()?;

@@ -1,10 +1,10 @@
-//! Numbers of the record types that the data plane treats in a way of their own (IANA, DNS parameters).
+//! Numbers of the record types that the data plane handles specially (IANA, DNS parameters).
 //!
 //! Every other type is carried as opaque bytes and needs no constant.
 
 /// IPv4 address (RFC 1035).
 pub const A: u16 = 1;
-/// Name server: at the apex who serves the zone, below it a delegation (RFC 1035).
+/// Name server: the zone's own servers at the apex, or a delegation below it (RFC 1035).
 pub const NS: u16 = 2;
 /// Alias (RFC 1035).
 pub const CNAME: u16 = 5;
@@ -38,7 +38,7 @@ pub const NSEC3: u16 = 50;
 pub const NSEC3PARAM: u16 = 51;
 /// The DS that a child asks its parent to publish (RFC 7344).
 pub const CDS: u16 = 59;
-/// The same request as a key (RFC 7344).
+/// The DNSKEY for which a child asks its parent to publish a DS (RFC 7344).
 pub const CDNSKEY: u16 = 60;
 /// Zone digest (RFC 8976).
 pub const ZONEMD: u16 = 63;
@@ -50,22 +50,22 @@ pub const NAPTR: u16 = 35;
 pub const SVCB: u16 = 64;
 /// Service binding of a web site (RFC 9460).
 pub const HTTPS: u16 = 65;
-/// Sender policy, as it was written before TXT was enough (RFC 7208 §3.1).
+/// Sender policy; obsolete in favour of TXT (RFC 7208 §3.1).
 pub const SPF: u16 = 99;
-/// First of the types that are only questions or pseudo-records (RFC 6895 §3.1).
+/// Start of the range of query types and meta types (RFC 6895 §3.1).
 pub const META_FIRST: u16 = 128;
-/// Incremental transfer (RFC 1995); only a question.
+/// Incremental transfer (RFC 1995); a query type.
 pub const IXFR: u16 = 251;
-/// Full transfer (RFC 5936); only a question.
+/// Full transfer (RFC 5936); a query type.
 pub const AXFR: u16 = 252;
-/// Any type (RFC 8482); only a question, and the last of the meta types.
+/// Any type (RFC 8482); a query type, and the end of the meta range.
 pub const ANY: u16 = 255;
 /// Certification authority authorization (RFC 8659).
 pub const CAA: u16 = 257;
 
 /// Class IN.
 pub const CLASS_IN: u16 = 1;
-/// Class CH, in which servers say who they are (RFC 4892).
+/// Class CH (CHAOS), used to query a server's identity (RFC 4892).
 pub const CLASS_CH: u16 = 3;
 /// Class NONE, only in dynamic updates (RFC 2136).
 pub const CLASS_NONE: u16 = 254;

@@ -1,4 +1,5 @@
-//! Transaction signatures (RFC 8945), for both ends of an exchange. Truncated MACs and HMAC-MD5 are not accepted.
+//! Transaction signatures (RFC 8945), for both ends of an exchange. Truncated MACs and HMAC-MD5 are not
+//! accepted.
 
 use ring::hmac;
 
@@ -10,7 +11,7 @@ use crate::{
 
 /// The allowed clock difference, which also bounds replays.
 const FUDGE_S: u16 = 300;
-/// Unsigned messages in a row within a transfer (RFC 8945 §5.3.1).
+/// Maximum number of consecutive unsigned messages in a transfer (RFC 8945 §5.3.1).
 const UNSIGNED_MAX: usize = 99;
 
 /// A shared secret.
@@ -22,7 +23,8 @@ pub struct Key {
 }
 
 impl Key {
-    /// `None` unless the algorithm is `hmac-sha1`, `hmac-sha256`, `hmac-sha384` or `hmac-sha512`.
+    /// Creates a key. Returns `None` unless the algorithm is `hmac-sha1`, `hmac-sha256`, `hmac-sha384` or
+    /// `hmac-sha512`.
     pub fn new(name: Name, algorithm: &str, secret: &[u8]) -> Option<Key> {
         let hash = match algorithm {
             "hmac-sha1" => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
@@ -35,7 +37,7 @@ impl Key {
     }
 }
 
-/// Why a message is not authentic.
+/// A TSIG verification failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TsigError {
     /// No TSIG record, or a malformed one.
@@ -65,7 +67,7 @@ struct Tsig<'a> {
 }
 
 impl<'a> Tsig<'a> {
-    fn of(message: &'a Message) -> Option<Tsig<'a>> {
+    fn from_message(message: &'a Message) -> Option<Tsig<'a>> {
         let (_, record) =
             message.tsig.as_ref().filter(|(_, tsig)| (tsig.class, tsig.ttl) == (rtype::CLASS_ANY, 0))?;
         let mut reader = Reader::new(&record.data);
@@ -132,17 +134,17 @@ impl Session {
         Session { key, input: Vec::new(), signed: 0, unsigned: 0 }
     }
 
-    /// Begins an exchange as the server, with the key that [`key_name`] names, if it is known.
+    /// Begins an exchange as the server. `key` is the key that [`key_name`] names, if it is known.
     ///
     /// # Errors
-    /// The reason, and the response to send.
+    /// If the request fails verification, returns the error and the encoded response to send.
     pub fn accept(
         key: Option<Key>,
         wire: &[u8],
         request: &Message,
         now_s: u64,
     ) -> Result<Session, (TsigError, Vec<u8>)> {
-        let Some(tsig) = Tsig::of(request).filter(|tsig| tsig.error == 0) else {
+        let Some(tsig) = Tsig::from_message(request).filter(|tsig| tsig.error == 0) else {
             return Err((TsigError::Malformed, request.response(Rcode::FormErr).encode()));
         };
         let (error, session) = match key.map(Session::new) {
@@ -175,7 +177,8 @@ impl Session {
 
     /// Appends a TSIG record to the next outgoing message.
     pub fn sign(&mut self, wire: &mut Vec<u8>, now_s: u64) {
-        let (key, algorithm) = (&self.key.name.clone(), self.key.algorithm.clone());
+        let key = &self.key.name.clone();
+        let algorithm = self.key.algorithm.clone();
         let original_id = Reader::new(wire).u16().unwrap_or(0);
         self.sign_with(
             wire,
@@ -198,13 +201,13 @@ impl Session {
         Tsig { mac: mac.as_ref(), ..tsig }.append_to(wire);
     }
 
-    /// Checks the next incoming message, which was parsed from `wire`. Within a transfer it may be unsigned, so check
-    /// [`Session::is_complete`] after the last one.
+    /// Verifies the next incoming message, which was parsed from `wire`. Within a transfer it may be
+    /// unsigned, so check [`Session::is_complete`] after the last one.
     ///
     /// # Errors
-    /// The check failed here, or the peer reports that it failed there.
+    /// If verification fails, or the peer reports a TSIG error.
     pub fn verify(&mut self, wire: &[u8], message: &Message, now_s: u64) -> Result<(), TsigError> {
-        let Some((at, _)) = message.tsig else {
+        let Some((tsig_offset, _)) = message.tsig else {
             self.unsigned += 1;
             self.input.extend(wire);
             return if self.signed >= 2 && self.unsigned <= UNSIGNED_MAX {
@@ -213,16 +216,16 @@ impl Session {
                 Err(TsigError::Malformed)
             };
         };
-        let tsig = Tsig::of(message).ok_or(TsigError::Malformed)?;
-        let reported = [TsigError::BadSig, TsigError::BadKey, TsigError::BadTime];
-        if let Some(error) = reported.into_iter().find(|error| *error as u16 == tsig.error) {
+        let tsig = Tsig::from_message(message).ok_or(TsigError::Malformed)?;
+        let peer_errors = [TsigError::BadSig, TsigError::BadKey, TsigError::BadTime];
+        if let Some(error) = peer_errors.into_iter().find(|error| *error as u16 == tsig.error) {
             return Err(error);
         }
         if (tsig.key, &tsig.algorithm) != (&self.key.name, &self.key.algorithm) {
             return Err(TsigError::BadKey);
         }
         let mut original =
-            [&tsig.original_id.to_be_bytes(), wire.get(2..at).ok_or(TsigError::Malformed)?].concat();
+            [&tsig.original_id.to_be_bytes(), wire.get(2..tsig_offset).ok_or(TsigError::Malformed)?].concat();
         add_to_arcount(&mut original, -1);
         hmac::verify(&self.key.secret, &self.mac_input(&original, &tsig), tsig.mac)
             .or(Err(TsigError::BadSig))?;
@@ -245,7 +248,8 @@ impl Session {
         if self.signed >= 2 {
             return [&self.input, message, &tsig.timers()].concat();
         }
-        let (key, algorithm) = (tsig.key.to_lowercase(), tsig.algorithm.to_lowercase());
+        let key = tsig.key.to_lowercase();
+        let algorithm = tsig.algorithm.to_lowercase();
         [
             &self.input,
             message,
@@ -260,6 +264,7 @@ impl Session {
 
     fn advance(&mut self, mac: &[u8]) {
         self.input = [&length_bytes(mac.len()), mac].concat();
-        (self.signed, self.unsigned) = (self.signed + 1, 0);
+        self.signed += 1;
+        self.unsigned = 0;
     }
 }

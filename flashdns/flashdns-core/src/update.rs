@@ -10,10 +10,11 @@ use crate::{
     rtype::{self, CLASS_ANY, CLASS_IN, CLASS_NONE},
 };
 
-/// What a key may change. No key may change the records that a signer maintains.
+/// The names and types that a TSIG key may update. No key may change the records that a signer maintains.
 #[derive(Debug, Clone, Default)]
 pub struct Grant {
-    /// Owners; empty allows all. A leading `*` label matches one or more labels, and an inner one zero or more.
+    /// Owners; empty allows all. A leading `*` label matches one or more labels, and an inner one zero or
+    /// more.
     pub names: Vec<Name>,
     /// Types; empty allows all.
     pub types: Vec<u16>,
@@ -32,8 +33,10 @@ impl Grant {
 }
 
 fn matches(pattern: &Name, owner: &Name) -> bool {
-    let (pattern, owner) = (pattern.to_lowercase(), owner.to_lowercase());
-    let (pattern, owner): (Vec<_>, Vec<_>) = (pattern.labels().collect(), owner.labels().collect());
+    let pattern = pattern.to_lowercase();
+    let owner = owner.to_lowercase();
+    let pattern: Vec<_> = pattern.labels().collect();
+    let owner: Vec<_> = owner.labels().collect();
     let Some(star) = pattern.iter().position(|label| *label == b"*") else { return pattern == owner };
     let middle =
         owner.strip_prefix(&pattern[..star]).and_then(|rest| rest.strip_suffix(&pattern[star + 1..]));
@@ -43,11 +46,12 @@ fn matches(pattern: &Name, owner: &Name) -> bool {
 /// The sets of one owner by type.
 type Sets = BTreeMap<u16, RrSet>;
 
-/// Returns the sets that the update changes; a set without data is deleted. `current` must hold every set of every
-/// owner that the message names.
+/// Returns the sets that the update changes; a set without data is deleted. `current` must hold every set of
+/// every owner that the message names.
 ///
 /// # Errors
-/// The response code. The whole update is then rejected.
+/// Returns the response code if a prerequisite fails, or a record is malformed, outside the zone or not
+/// allowed by `grant`. The whole update is then rejected.
 pub fn evaluate(
     zone: &Name,
     current: Vec<RrSet>,
@@ -69,7 +73,8 @@ pub fn evaluate(
         {
             return Err(Rcode::Refused);
         }
-        apply(after.entry(record.owner.clone()).or_default(), record, record.owner == *zone)?;
+        let sets = after.entry(record.owner.clone()).or_default();
+        apply(sets, record, record.owner == *zone)?;
     }
     let deleted =
         before.values().flat_map(Sets::values).filter(|set| find(&after, &set.owner, set.rtype).is_none());
@@ -92,13 +97,13 @@ fn check_prerequisites(owners: &BTreeMap<Name, Sets>, prerequisites: &[Record]) 
         if *ttl != 0 || (*class != CLASS_IN && !data.is_empty()) {
             return Err(Rcode::FormErr);
         }
-        let (exists, missing, present) = match *rtype {
+        let (exists, missing_rcode, present_rcode) = match *rtype {
             rtype::ANY => (owners.contains_key(owner), Rcode::NxDomain, Rcode::YxDomain),
             _ => (find(owners, owner, *rtype).is_some(), Rcode::NxRrset, Rcode::YxRrset),
         };
         match *class {
-            CLASS_ANY if !exists => return Err(missing),
-            CLASS_NONE if exists => return Err(present),
+            CLASS_ANY if !exists => return Err(missing_rcode),
+            CLASS_NONE if exists => return Err(present_rcode),
             CLASS_ANY | CLASS_NONE => (),
             CLASS_IN => drop(exact.entry((owner, *rtype)).or_default().insert(canonical(*rtype, data))),
             _ => return Err(Rcode::FormErr),
@@ -138,7 +143,8 @@ fn remove(set: &mut RrSet, data: &[u8]) {
     set.data.retain(|other| canonical(set.rtype, other) != data);
 }
 
-/// A record that conflicts with a CNAME is ignored, and so is an SOA whose serial is not newer (RFC 2136 §3.4.2.2).
+/// A record that conflicts with a CNAME is ignored, and so is an SOA whose serial is not newer (RFC 2136
+/// §3.4.2.2).
 fn add(sets: &mut Sets, record: &Record) {
     let Record { rtype, ttl, .. } = *record;
     let conflicts = sets.keys().any(|&other| (other == rtype::CNAME) != (rtype == rtype::CNAME));

@@ -1,12 +1,12 @@
-//! A zone compiled for answering: immutable, and cheap to change by making the next one.
+//! An immutable zone, compiled for answering queries. An update cheaply creates a new version.
 //!
-//! The bulk is the [`Base`]; names that changed since it was built are in an overlay that is looked into first.
-//! [`Zone::with_changes`] makes a zone that shares the base and all of the overlay that it does not touch;
-//! [`Zone::merged`] folds the overlay into a new base, which whoever owns the zone does in the background when
-//! [`Zone::overlay_len`] has grown.
+//! Most nodes are in the [`Base`]. Names that changed since it was built are in an overlay, which lookups
+//! check first. [`Zone::with_changes`] returns a zone that shares the base and the untouched parts of the
+//! overlay. [`Zone::merged`] folds the overlay into a new base; the zone's owner calls it in the background
+//! once [`Zone::overlay_len`] has grown.
 //!
-//! Only what the data plane itself relies on is checked here. Whether a zone makes sense is
-//! [`validate`](crate::validate)'s to say.
+//! This module checks only the invariants that the data plane relies on. [`validate`](crate::validate) has
+//! the other rules.
 
 mod base;
 pub(crate) mod blob;
@@ -22,15 +22,15 @@ use crate::{
     hash::Seed,
     labels::Labels,
     rtype,
-    shards::{Entry, Shards},
+    shards::{Entry, ShardedMap},
 };
 use base::Base;
 use blob::Blob;
-use edit::{Edit, Edited};
+use edit::{Edit, EditedNode};
 use node::Node;
 use nsec_index::NsecIndex;
 
-/// Why record sets are no zone. Nothing changed.
+/// An error from compiling or updating a zone. An existing zone is left unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ZoneError {
     /// The owner is not at or below the zone's name.
@@ -41,7 +41,7 @@ pub enum ZoneError {
         /// The zone.
         zone: Name,
     },
-    /// The type is only a question or a pseudo-record.
+    /// The type is a query type or pseudo-record.
     #[error("{owner}: type {rtype} cannot be in a zone")]
     NotData {
         /// Owner of the record set.
@@ -57,7 +57,7 @@ pub enum ZoneError {
         /// Type number.
         rtype: u16,
     },
-    /// The set is there twice.
+    /// Two sets have the same owner and type.
     #[error("{owner}: two record sets of type {rtype}")]
     Duplicate {
         /// Owner of the record set.
@@ -65,7 +65,7 @@ pub enum ZoneError {
         /// Type number.
         rtype: u16,
     },
-    /// The data is none of its type.
+    /// The RDATA is invalid for its type.
     #[error("{owner}: malformed data of type {rtype}")]
     Malformed {
         /// Owner of the record set.
@@ -81,19 +81,19 @@ pub enum ZoneError {
         /// Type number.
         rtype: u16,
     },
-    /// What is at one name exceeds 4 GiB or 65,535 types.
+    /// One name has more than 4 GiB of data or more than 65,535 types.
     #[error("{owner}: too much data at one name")]
     NameTooLarge {
         /// The name.
         owner: Name,
     },
-    /// A start of authority below the apex, or of more than one record.
+    /// An SOA set is below the apex or has more than one record.
     #[error("{owner}: a zone has one SOA record, at its apex")]
     Soa {
         /// Owner of the record set.
         owner: Name,
     },
-    /// No start of authority.
+    /// The apex has no SOA record.
     #[error("{zone}: no SOA record at the apex")]
     NoSoa {
         /// The zone.
@@ -109,24 +109,24 @@ pub enum ZoneError {
 
 /// A name that changed since the base was built.
 #[derive(Debug, Clone)]
-struct Overlaid {
+struct OverlayEntry {
     hash: u32,
     record: Arc<[u8]>,
 }
 
-impl Entry for Overlaid {
+impl Entry for OverlayEntry {
     fn hash(&self) -> u32 {
         self.hash
     }
 
-    fn is_same(&self, other: &Overlaid) -> bool {
+    fn has_same_key(&self, other: &OverlayEntry) -> bool {
         self.node().name().eq_ignore_ascii_case(other.node().name())
     }
 }
 
-impl Overlaid {
+impl OverlayEntry {
     fn node(&self) -> Node<'_> {
-        Node::whole(&self.record)
+        Node::from_bytes(&self.record)
     }
 }
 
@@ -136,14 +136,14 @@ pub struct Zone {
     name: Name,
     depth: usize,
     base: Arc<Base>,
-    overlay: Shards<Overlaid>,
-    /// The apex again, since most answers need it.
+    overlay: ShardedMap<OverlayEntry>,
+    /// A copy of the apex node, which most replies need.
     apex: Arc<[u8]>,
     /// The encoded SOA with the TTL of negative answers.
-    negative: Arc<[u8]>,
-    /// Depths at which there may be a cut or a DNAME, one bit each.
-    special: u128,
-    sets: usize,
+    negative_soa: Arc<[u8]>,
+    /// Bit mask of the depths that may have a zone cut or a DNAME.
+    cut_or_dname_depths: u128,
+    set_count: usize,
     /// Present if the zone is signed.
     pub(crate) nsec_index: Option<NsecIndex>,
 }
@@ -158,28 +158,28 @@ impl Zone {
         for set in sets {
             edit.add(&set)?;
         }
-        let sets = edit.sets_added.unsigned_abs();
+        let set_count = edit.sets_added.unsigned_abs();
         let edited = edit.finish()?;
         let seed = Seed::get();
-        let nodes = edited.iter().filter(|edited| !edited.node().is_gone());
-        let base = Base::build(nodes.map(|edited| (seed.name(&edited.name), &*edited.record)))
+        let nodes = edited.iter().filter(|edited| !edited.node().is_tombstone());
+        let base = Base::build(nodes.map(|edited| (seed.hash_name(&edited.name), &*edited.record)))
             .ok_or_else(|| ZoneError::ZoneTooLarge { zone: name.clone() })?;
         let mut zone = Zone {
             depth: name.depth(),
             base: Arc::new(base),
-            overlay: Shards::default(),
+            overlay: ShardedMap::default(),
             apex: Arc::default(),
-            negative: Arc::default(),
-            special: 0,
+            negative_soa: Arc::default(),
+            cut_or_dname_depths: 0,
             nsec_index: None,
-            sets,
+            set_count,
             name,
         };
-        zone.note(&edited)?;
+        zone.update_derived_fields(&edited)?;
         Ok(zone)
     }
 
-    /// The zone after `changes`, in their order. Costs what they touch.
+    /// Returns a new zone with `changes` applied in order. The cost is proportional to the changes.
     ///
     /// # Errors
     /// [`ZoneError`], naming the first set that cannot be served.
@@ -189,52 +189,54 @@ impl Zone {
             edit.apply(change)?;
         }
         let mut zone = self.clone();
-        zone.sets = self.sets.saturating_add_signed(edit.sets_added);
+        zone.set_count = self.set_count.saturating_add_signed(edit.sets_added);
         let edited = edit.finish()?;
-        zone.note(&edited)?;
+        zone.update_derived_fields(&edited)?;
         let seed = Seed::get();
-        for Edited { name, record } in edited {
-            zone.overlay(Overlaid { hash: seed.name(&name), record: record.into() }, &name);
+        for EditedNode { name, record } in edited {
+            zone.update_overlay(OverlayEntry { hash: seed.hash_name(&name), record: record.into() }, &name);
         }
         Ok(zone)
     }
 
-    fn overlay(&mut self, node: Overlaid, name: &[u8]) {
-        let in_base = || self.base.find(node.hash, |other| other.is_called(name)).is_some();
-        if node.node().is_gone() && !in_base() {
-            self.overlay.remove(node.hash, |other| other.node().is_called(name));
+    fn update_overlay(&mut self, node: OverlayEntry, name: &[u8]) {
+        let in_base = || self.base.find(node.hash, |other| other.has_name(name)).is_some();
+        if node.node().is_tombstone() && !in_base() {
+            self.overlay.remove(node.hash, |other| other.node().has_name(name));
         } else {
             self.overlay.insert(node);
         }
     }
 
-    /// Takes over what is kept of the edited nodes beside the nodes themselves.
-    fn note(&mut self, edited: &[Edited]) -> Result<(), ZoneError> {
+    /// Updates the depth mask, the apex copy and the negative SOA from the edited nodes.
+    fn update_derived_fields(&mut self, edited: &[EditedNode]) -> Result<(), ZoneError> {
         for edited in edited {
             let node = edited.node();
             let depth = Name::from_wire(&edited.name).map_or(0, |name| name.depth());
-            self.special |= special_bit(node, depth);
-            if node.is_called(self.name.to_lowercase().as_wire()) {
-                self.negative = negative(&self.name, node)?;
+            self.cut_or_dname_depths |= cut_or_dname_bit(node, depth);
+            if node.has_name(self.name.to_lowercase().as_wire()) {
+                self.negative_soa = encode_negative_soa(&self.name, node)?;
                 self.apex = node.as_bytes().into();
             }
         }
         Ok(())
     }
 
-    /// The same zone with everything in the base. Costs as much as the zone is large.
+    /// Returns a copy with the overlay merged into a new base. The cost is proportional to the zone's size.
     #[must_use]
     pub fn merged(&self) -> Zone {
         let seed = Seed::get();
-        let nodes = self.nodes().map(|node| (seed.name(&node.name().to_ascii_lowercase()), node.as_bytes()));
-        // Too large for one base: the overlay stays.
+        let nodes =
+            self.nodes().map(|node| (seed.hash_name(&node.name().to_ascii_lowercase()), node.as_bytes()));
+        // Keep the overlay if the zone is too large for one base.
         let Some(base) = Base::build(nodes) else { return self.clone() };
         let depth_of = |node: Node<'_>| Name::from_wire(node.name()).map_or(0, |name| name.depth());
-        let special = self.nodes().fold(0, |bits, node| bits | special_bit(node, depth_of(node)));
-        Zone { base: Arc::new(base), overlay: Shards::default(), special, ..self.clone() }
+        let cut_or_dname_depths =
+            self.nodes().fold(0, |bits, node| bits | cut_or_dname_bit(node, depth_of(node)));
+        Zone { base: Arc::new(base), overlay: ShardedMap::default(), cut_or_dname_depths, ..self.clone() }
     }
 
-    /// Names that changed since the base was built.
+    /// The number of names that changed since the base was built.
     pub fn overlay_len(&self) -> usize {
         self.overlay.len()
     }
@@ -244,17 +246,17 @@ impl Zone {
         &self.name
     }
 
-    /// The serial of its start of authority.
+    /// The SOA serial.
     pub fn serial(&self) -> u32 {
         self.rrset(&self.name, rtype::SOA).and_then(|soa| soa.serial()).unwrap_or(0)
     }
 
     /// Number of record sets.
     pub fn rrset_count(&self) -> usize {
-        self.sets
+        self.set_count
     }
 
-    /// One record set as it is in the zone: no wildcard, no alias, no delegation is followed.
+    /// Looks up a record set by exact owner and type, without following wildcards, CNAMEs or delegations.
     pub fn rrset(&self, owner: &Name, rtype: u16) -> Option<RrSet> {
         let node = self.node(owner.as_wire())?;
         node.set(rtype).map(|blob| unpack(node, rtype, blob))
@@ -278,7 +280,7 @@ impl Zone {
 
     /// Whether the overlay has grown enough that [`Zone::merged`] pays off.
     pub fn needs_merge(&self) -> bool {
-        self.overlay_len() > (self.sets / 16).max(1024)
+        self.overlay_len() > (self.set_count / 16).max(1024)
     }
 
     /// Whether there is any name below `name`.
@@ -292,20 +294,20 @@ impl Zone {
     }
 
     fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
-        let hidden = |node: &Node<'_>| self.overlay.len() > 0 && self.is_overlaid(*node);
-        let old = self.base.nodes().filter(move |node| !hidden(node));
-        old.chain(self.overlay.iter().map(Overlaid::node).filter(|node| !node.is_gone()))
+        let is_shadowed = |node: &Node<'_>| self.overlay.len() > 0 && self.is_overlaid(*node);
+        let base_nodes = self.base.nodes().filter(move |node| !is_shadowed(node));
+        base_nodes.chain(self.overlay.iter().map(OverlayEntry::node).filter(|node| !node.is_tombstone()))
     }
 
     fn is_overlaid(&self, node: Node<'_>) -> bool {
         let lower = node.name().to_ascii_lowercase();
-        self.overlay.find(Seed::get().name(&lower), |other| other.node().is_called(&lower)).is_some()
+        self.overlay.find(Seed::get().hash_name(&lower), |other| other.node().has_name(&lower)).is_some()
     }
 
     /// The node of a name in wire form.
     pub(crate) fn node(&self, name: &[u8]) -> Option<Node<'_>> {
         let lower = name.to_ascii_lowercase();
-        self.find_by(Seed::get().name(&lower), |node| node.is_called(&lower))
+        self.find_by(Seed::get().hash_name(&lower), |node| node.has_name(&lower))
     }
 
     /// The node of the ancestor of `name` at `depth`.
@@ -314,10 +316,10 @@ impl Zone {
             return Some(self.apex());
         }
         let lower = name.suffix(depth);
-        self.find_by(name.hash_at(depth), |node| node.is_called(lower))
+        self.find_by(name.hash_at(depth), |node| node.has_name(lower))
     }
 
-    /// The wildcard that stands for `name`, which does not exist (RFC 4592 §3.3).
+    /// Returns the wildcard that matches the nonexistent `name` (RFC 4592 §3.3).
     pub(crate) fn wildcard_for(&self, name: &Labels) -> Option<Node<'_>> {
         let depth = self.closest_encloser(name);
         self.find(name, depth).filter(|encloser| encloser.has_wildcard())?;
@@ -325,67 +327,67 @@ impl Zone {
         self.find_by(Seed::get().extend(name.hash_at(depth), b"*"), |node| node.is_wildcard_of(lower))
     }
 
-    /// Depth of the deepest ancestor that exists. Where a name exists, so do all of its ancestors.
+    /// Returns the depth of the deepest existing ancestor. Binary search works because all ancestors of an
+    /// existing name exist.
     pub(crate) fn closest_encloser(&self, name: &Labels) -> usize {
-        let (mut exists, mut missing) = (self.depth, name.depth());
-        while missing - exists > 1 {
-            let middle = exists.midpoint(missing);
+        let mut existing_depth = self.depth;
+        let mut missing_depth = name.depth();
+        while missing_depth - existing_depth > 1 {
+            let middle = existing_depth.midpoint(missing_depth);
             match self.find(name, middle) {
-                Some(_) => exists = middle,
-                None => missing = middle,
+                Some(_) => existing_depth = middle,
+                None => missing_depth = middle,
             }
         }
-        exists
+        existing_depth
     }
 
     fn find_by(&self, hash: u32, matches: impl Fn(Node<'_>) -> bool) -> Option<Node<'_>> {
         if self.overlay.len() > 0
-            && let Some(found) = self.overlay.find(hash, |other| matches(other.node()))
+            && let Some(entry) = self.overlay.find(hash, |other| matches(other.node()))
         {
-            return Some(found.node()).filter(|node| !node.is_gone());
+            return Some(entry.node()).filter(|node| !node.is_tombstone());
         }
         self.base.find(hash, matches)
     }
 
-    /// Where in the base the node of `name` probably is.
-    pub(crate) fn likely_place(&self, name: &Labels) -> Option<u32> {
-        self.base.likely_place(name.hash_at(name.depth()))
+    /// Returns the probable location of `name`'s node in the base, for prefetching.
+    pub(crate) fn likely_location(&self, name: &Labels) -> Option<u32> {
+        self.base.likely_location(name.hash_at(name.depth()))
     }
 
-    /// Reads a little at a place of the base.
-    pub(crate) fn touch(&self, place: Option<u32>) -> u8 {
+    /// Prefetches the node at `location` by reading from its first cache lines.
+    pub(crate) fn touch(&self, location: Option<u32>) -> u8 {
         let lines = if self.is_signed() { 6 } else { 2 };
-        place.map_or(0, |place| self.base.touch(place, lines))
+        location.map_or(0, |location| self.base.touch(location, lines))
     }
 
-    /// The node of the zone's own name.
     pub(crate) fn apex(&self) -> Node<'_> {
-        Node::whole(&self.apex)
+        Node::from_bytes(&self.apex)
     }
 
-    /// The SOA as negative answers carry it (RFC 2308 §3).
-    pub(crate) fn negative(&self) -> Option<Blob<'_>> {
-        Blob::read(&self.negative)
+    /// The SOA for negative responses (RFC 2308 §3).
+    pub(crate) fn negative_soa(&self) -> Option<Blob<'_>> {
+        Blob::read(&self.negative_soa)
     }
 
-    /// Labels of the zone's name.
+    /// Number of labels in the zone's name.
     pub(crate) fn depth(&self) -> usize {
         self.depth
     }
 
-    /// Whether there may be a cut or a DNAME at `depth`.
-    pub(crate) fn is_special(&self, depth: usize) -> bool {
-        self.special & bit(depth) != 0
+    pub(crate) fn may_have_cut_or_dname(&self, depth: usize) -> bool {
+        self.cut_or_dname_depths & depth_bit(depth) != 0
     }
 }
 
-/// One bit for each depth.
-pub(crate) fn bit(depth: usize) -> u128 {
+/// Returns the bit that represents `depth` in a depth mask.
+pub(crate) fn depth_bit(depth: usize) -> u128 {
     u32::try_from(depth).ok().and_then(|depth| 1u128.checked_shl(depth)).unwrap_or(0)
 }
 
-fn special_bit(node: Node<'_>, depth: usize) -> u128 {
-    if node.is_cut() || node.is_dname() { bit(depth) } else { 0 }
+fn cut_or_dname_bit(node: Node<'_>, depth: usize) -> u128 {
+    if node.is_cut() || node.is_dname() { depth_bit(depth) } else { 0 }
 }
 
 fn unpack(node: Node<'_>, rtype: u16, blob: Blob<'_>) -> RrSet {
@@ -393,10 +395,10 @@ fn unpack(node: Node<'_>, rtype: u16, blob: Blob<'_>) -> RrSet {
     RrSet { owner, rtype, ttl: blob.ttl(), data: blob.unpack(rtype, node.name()) }
 }
 
-fn negative(zone: &Name, apex: Node<'_>) -> Result<Arc<[u8]>, ZoneError> {
-    let missing = || ZoneError::NoSoa { zone: zone.clone() };
-    let set = apex.set(rtype::SOA).map(|blob| unpack(apex, rtype::SOA, blob)).ok_or_else(missing)?;
-    let minimum = set.data.first().and_then(|data| data.last_chunk::<4>()).ok_or_else(missing)?;
+fn encode_negative_soa(zone: &Name, apex: Node<'_>) -> Result<Arc<[u8]>, ZoneError> {
+    let no_soa = || ZoneError::NoSoa { zone: zone.clone() };
+    let set = apex.set(rtype::SOA).map(|blob| unpack(apex, rtype::SOA, blob)).ok_or_else(no_soa)?;
+    let minimum = set.data.first().and_then(|data| data.last_chunk::<4>()).ok_or_else(no_soa)?;
     let ttl = set.ttl.min(u32::from_be_bytes(*minimum));
     blob::encode(&set, apex.name(), ttl).map(Arc::from)
 }

@@ -1,4 +1,5 @@
-//! Any packet whatsoever, by libFuzzer. What has to hold is in the file that the tests use as well.
+//! Fuzzes the query path with arbitrary packets. The invariants are in `tests/it/survive.rs`, which the tests
+//! share.
 #![no_main]
 
 use std::cell::RefCell;
@@ -9,7 +10,7 @@ use libfuzzer_sys::fuzz_target;
 mod survive;
 
 thread_local! {
-    static ROOM: RefCell<survive::Room> = RefCell::new(survive::Room::new());
+    static HARNESS: RefCell<survive::Harness> = RefCell::new(survive::Harness::new());
 }
 
-fuzz_target!(|packet: &[u8]| ROOM.with_borrow_mut(|room| survive::survives(room, packet)));
+fuzz_target!(|packet: &[u8]| HARNESS.with_borrow_mut(|harness| survive::check_packet(harness, packet)));

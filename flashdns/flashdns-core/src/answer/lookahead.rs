@@ -1,25 +1,24 @@
-//! Answers a batch of queries faster than one by one.
+//! Speeds up a batch of queries by prefetching their zone data.
 //!
-//! Most of the time that an answer takes is spent waiting for two places of memory: the slot of the zone's table
-//! and the node that it leads to. The places of different queries do not depend on each other, so a processor
-//! waits for many of them at once if it is asked to in a row. That is all that happens here: first all queries
-//! of a batch are read, then all their slots are looked at, then all their nodes, and then each is answered from
-//! the cache, by the same code as any other.
+//! Most of the time per query goes to two cache misses: the slot in the zone's hash table and the node that
+//! it points to. The loads of different queries are independent, so the CPU overlaps them if they are issued
+//! back to back. This module parses all queries of a batch, loads all their slots, loads all their nodes, and
+//! then answers each from the CPU cache through the ordinary code path.
 
 use std::{fmt, hint::black_box};
 
-use super::{Client, Fault, Header, Outcome, Query, Transport, reply, resolve::zone_of};
+use super::{Client, Header, Outcome, Query, QueryError, Transport, resolve::find_zone, write_reply};
 use crate::Catalog;
 
-/// Room for the queries of a batch, to be used again for the next.
+/// A reusable buffer for the parsed queries of a batch.
 pub struct Lookahead {
     slots: Box<[Slot]>,
 }
 
 struct Slot {
-    asked: Query,
-    /// The message's header and how it was read; `None`: it deserves no reply.
-    read: Option<(Header, Result<(), Fault>)>,
+    parsed: Query,
+    /// The message's header and parse result. `None` if the message gets no reply.
+    parse_state: Option<(Header, Result<(), QueryError>)>,
 }
 
 impl fmt::Debug for Lookahead {
@@ -29,28 +28,27 @@ impl fmt::Debug for Lookahead {
 }
 
 impl Lookahead {
-    /// For batches of at most `queries_max`. The only place that allocates.
+    /// Creates a buffer for up to `queries_max` queries. No other method allocates.
     pub fn new(queries_max: usize) -> Lookahead {
-        let slot = || Slot { asked: Query::default(), read: None };
+        let slot = || Slot { parsed: Query::default(), parse_state: None };
         Lookahead { slots: (0..queries_max).map(|_| slot()).collect() }
     }
 
-    /// Reads the queries of a batch, and brings what they will be answered from near. Queries beyond the
-    /// batch's size are not read.
+    /// Parses a batch of queries and prefetches their zone data. Queries beyond the capacity are ignored.
     pub fn read<'q>(&mut self, catalog: &Catalog, queries: impl IntoIterator<Item = &'q [u8]>) {
         let mut filled = 0;
         for (slot, query) in self.slots.iter_mut().zip(queries) {
-            slot.read = Header::read(query).map(|header| (header, slot.asked.read(query, header)));
+            slot.parse_state = Header::read(query).map(|header| (header, slot.parsed.read(query, header)));
             filled += 1;
         }
         let (filled, empty) = self.slots.split_at_mut(filled);
-        empty.iter_mut().for_each(|slot| slot.read = None);
-        look(catalog, filled);
+        empty.iter_mut().for_each(|slot| slot.parse_state = None);
+        prefetch(catalog, filled);
     }
 
-    /// Answers the query that was read at `index` of the batch; all else as [`answer`](super::answer()).
+    /// Like [`answer`](super::answer()), for the query at `index` in the batch.
     ///
-    /// `query` has to be the same message; with another the reply is meaningless.
+    /// `query` must be the message that was parsed at that index; otherwise the reply is meaningless.
     pub fn answer(
         &self,
         catalog: &Catalog,
@@ -60,11 +58,11 @@ impl Lookahead {
         out: &mut [u8],
     ) -> Option<usize> {
         let slot = self.slots.get(index)?;
-        let (header, read) = slot.read?;
-        reply(catalog, query, (header, &slot.asked, read), transport, None, out)?.length()
+        let (header, parse_result) = slot.parse_state?;
+        write_reply(catalog, query, (header, &slot.parsed, parse_result), transport, None, out)?.length()
     }
 
-    /// The same for [`answer_client`](super::answer_client).
+    /// Like [`answer_client`](super::answer_client), for the query at `index` in the batch.
     pub fn answer_client(
         &self,
         catalog: &Catalog,
@@ -73,27 +71,29 @@ impl Lookahead {
         client: &Client<'_>,
         out: &mut [u8],
     ) -> Outcome {
-        let Some(Slot { asked, read: Some((header, read)) }) = self.slots.get(index) else {
+        let Some(Slot { parsed, parse_state: Some((header, parse_result)) }) = self.slots.get(index) else {
             return Outcome::Ignored;
         };
-        reply(catalog, query, (*header, asked, *read), client.transport, Some(client), out)
+        write_reply(catalog, query, (*header, parsed, *parse_result), client.transport, Some(client), out)
             .unwrap_or(Outcome::Ignored)
     }
 }
 
-/// Looks at the places of memory that the answers will need.
-fn look(catalog: &Catalog, slots: &[Slot]) {
-    const AT_ONCE: usize = 64;
-    for slots in slots.chunks(AT_ONCE) {
-        let mut found = [None; AT_ONCE];
-        for (found, slot) in found.iter_mut().zip(slots) {
-            if let Some((_, Ok(()))) = slot.read {
-                let name = &slot.asked.name;
-                *found = zone_of(catalog, name, slot.asked.rtype).map(|zone| (zone, zone.likely_place(name)));
+/// Loads the table slots and nodes that the replies need into the CPU cache.
+fn prefetch(catalog: &Catalog, slots: &[Slot]) {
+    const CHUNK_SIZE: usize = 64;
+    for slots in slots.chunks(CHUNK_SIZE) {
+        let mut candidates = [None; CHUNK_SIZE];
+        for (candidate, slot) in candidates.iter_mut().zip(slots) {
+            if let Some((_, Ok(()))) = slot.parse_state {
+                let name = &slot.parsed.name;
+                *candidate = find_zone(catalog, name, slot.parsed.rtype)
+                    .map(|zone| (zone, zone.likely_location(name)));
             }
         }
-        let touched = found.iter().flatten().fold(0u8, |sum, (zone, place)| sum ^ zone.touch(*place));
-        // Without a use of what was read it would not be read.
-        black_box(touched);
+        let checksum =
+            candidates.iter().flatten().fold(0u8, |sum, (zone, location)| sum ^ zone.touch(*location));
+        // Keeps the compiler from optimizing the loads away.
+        black_box(checksum);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{
     reply::{Full, Reply, Section},
-    resolve::{CHAIN_MAX, zone_of},
+    resolve::{CHAIN_MAX, find_zone},
 };
 use crate::{
     Catalog, Zone,
@@ -15,7 +15,8 @@ use crate::{
 pub(super) struct Proofs<'a> {
     catalog: &'a Catalog,
     rtype: u16,
-    /// Offsets in the reply of names that a wildcard matched. Their proofs wait until the answer section is complete.
+    /// Offsets in the reply of names that a wildcard matched. Their proofs wait until the answer section is
+    /// complete.
     expansions: [u16; CHAIN_MAX],
     pending: usize,
     /// The addresses of the nodes whose NSEC is in the reply, followed by zeros.
@@ -27,9 +28,9 @@ impl<'a> Proofs<'a> {
         Proofs { catalog, rtype, expansions: [0; CHAIN_MAX], pending: 0, written: None }
     }
 
-    pub(super) fn note_expansion(&mut self, name: &Labels) {
+    pub(super) fn record_expansion(&mut self, name: &Labels) {
         if let Some(slot) = self.expansions.get_mut(self.pending) {
-            *slot = name.place(name.depth());
+            *slot = name.offset_at(name.depth());
             self.pending += 1;
         }
     }
@@ -37,11 +38,12 @@ impl<'a> Proofs<'a> {
     /// Proves that the names which a wildcard matched do not exist themselves.
     #[inline]
     pub(super) fn put_expansions(&mut self, reply: &mut Reply<'_>) -> Result<(), Full> {
-        for place in self.expansions.into_iter().take(std::mem::take(&mut self.pending)) {
-            if let Some(name) = Labels::of(reply.written(), usize::from(place))
-                && let Some(zone) = zone_of(self.catalog, &name, self.rtype)
+        for offset in self.expansions.into_iter().take(std::mem::take(&mut self.pending)) {
+            if let Some(name) = Labels::from_message(reply.written(), usize::from(offset))
+                && let Some(zone) = find_zone(self.catalog, &name, self.rtype)
             {
-                self.put_nsec(zone, &name, zone.covering(&SortKey::of(zone, &name, name.depth())), reply)?;
+                let key = SortKey::from_ancestor(zone, &name, name.depth());
+                self.put_nsec(zone, &name, zone.covering(&key), reply)?;
             }
         }
         Ok(())
@@ -55,22 +57,20 @@ impl<'a> Proofs<'a> {
         reply: &mut Reply<'_>,
     ) -> Result<(), Full> {
         let node = zone.find(name, name.depth());
-        let own = node.filter(|node| node.set(rtype::NSEC).is_some());
-        self.put_nsec(
-            zone,
-            name,
-            own.or_else(|| zone.covering(&SortKey::of(zone, name, name.depth()))),
-            reply,
-        )?;
+        let node_with_nsec = node.filter(|node| node.set(rtype::NSEC).is_some());
+        let proof_node =
+            node_with_nsec.or_else(|| zone.covering(&SortKey::from_ancestor(zone, name, name.depth())));
+        self.put_nsec(zone, name, proof_node, reply)?;
         if node.is_none() {
-            let mut wildcard = SortKey::of(zone, name, zone.closest_encloser(name));
+            let mut wildcard = SortKey::from_ancestor(zone, name, zone.closest_encloser(name));
             wildcard.push_label(b"*");
             self.put_nsec(zone, name, zone.covering(&wildcard), reply)?;
         }
         Ok(())
     }
 
-    /// Appends a node's NSEC record and its signatures, unless they are there. The owner is compressed against `name`.
+    /// Appends a node's NSEC record and its signatures, unless the reply already has them. The owner is
+    /// compressed against `name`.
     pub(super) fn put_nsec(
         &mut self,
         zone: &Zone,
@@ -82,14 +82,14 @@ impl<'a> Proofs<'a> {
             return Ok(());
         };
         let below_apex = node.name().len().saturating_sub(zone.name().as_wire().len());
-        // A zone holds its apex twice.
+        // A zone stores two copies of its apex node, so always use the address of the same one.
         let address = if below_apex == 0 { zone.apex() } else { node }.as_bytes().as_ptr().addr();
         let slot = self.written.get_or_insert_default().iter_mut().find(|slot| [0, address].contains(slot));
         if slot.is_some_and(|slot| std::mem::replace(slot, address) == address) {
             return Ok(());
         }
         let owner = (&node.name()[..below_apex], name, zone.depth());
-        let mut records = nsec.each().chain(node.signatures(rtype::NSEC));
+        let mut records = nsec.iter_records().chain(node.signatures(rtype::NSEC));
         records.try_for_each(|record| reply.put_record(Section::Authority, owner, record, nsec.ttl()))
     }
 }

@@ -1,16 +1,17 @@
-//! The reply as it is written: record sets whole or not at all, in place, with every pointer set as it is copied.
+//! Writes a reply in place. A record set is written completely or not at all, and its compression pointers
+//! are patched as it is copied.
 
 use super::{
-    OUR_UDP_BYTES, Rcode, Transport,
+    ADVERTISED_UDP_BYTES, Rcode, Transport,
     query::{COOKIE, Edns, HEADER, Header, NSID, OPT_BYTES, Query},
 };
 use crate::{
     labels::{Labels, POINTER_END},
     rtype,
-    zone::blob::{Blob, RECORD_HEAD, TO_QUESTION, Target},
+    zone::blob::{Blob, QNAME_POINTER, RECORD_HEAD, Target},
 };
 
-/// The section that records go to; later ones come later in the message.
+/// A record section of the reply, in message order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Answer = 0,
@@ -18,24 +19,24 @@ pub(crate) enum Section {
     Additional = 2,
 }
 
-/// There is no room for the record set.
+/// The record set does not fit in the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Full;
 
-/// Octets of an option before its data.
+/// Size of an EDNS option's code and length fields.
 const OPTION_HEAD: usize = 4;
 
-/// A reply under way.
+/// A reply that is being written.
 pub(crate) struct Reply<'a> {
     out: &'a mut [u8],
     length: usize,
-    /// Where the records have to end; room for OPT is behind it.
+    /// The offset by which the records must end. Space for the OPT record is reserved after it.
     end: usize,
     questions: u16,
     counts: [u16; 3],
-    /// The client's, which decides what the OPT record of the reply says.
+    /// The query's EDNS parameters, which determine the reply's OPT record.
     edns: Option<Edns>,
-    /// The server's name, where the client asks for it in EDNS.
+    /// The server's identifier, or empty if the client did not request it.
     nsid: &'a [u8],
     cookie: &'a [u8],
     /// A name's hash and a type. Responses with the same pair share a rate limit.
@@ -46,7 +47,8 @@ pub(crate) struct Reply<'a> {
 }
 
 impl<'a> Reply<'a> {
-    /// A reply to `query`, which `message` holds; `None`: no room for header and question.
+    /// Starts a reply to `query`, which was parsed from `message`. Returns `None` if the header and question
+    /// do not fit.
     pub(crate) fn start(
         message: &[u8],
         query: &Query,
@@ -59,11 +61,12 @@ impl<'a> Reply<'a> {
         if query.edns.is_some_and(|edns| edns.nsid) {
             reply.nsid = identity;
         }
-        reply.end = reply.out.len().min(query.reply_bytes(transport)).checked_sub(reply.opt_bytes())?;
+        let size_limit = reply.out.len().min(query.reply_bytes_max(transport));
+        reply.end = size_limit.checked_sub(reply.opt_bytes())?;
         (reply.length <= reply.end).then_some(reply)
     }
 
-    /// A reply with the question, if it could be read, and nothing else but EDNS for who speaks it.
+    /// Starts a reply with only the question, if it could be parsed, and an OPT record, if the query had one.
     pub(crate) fn bare(
         message: &[u8],
         question_end: Option<usize>,
@@ -89,7 +92,7 @@ impl<'a> Reply<'a> {
         })
     }
 
-    /// Octets of the reply's OPT record.
+    /// Size of the reply's OPT record.
     fn opt_bytes(&self) -> usize {
         let option = |data: &[u8]| if data.is_empty() { 0 } else { OPTION_HEAD + data.len() };
         if self.edns.is_some() { OPT_BYTES + option(self.nsid) + option(self.cookie) } else { 0 }
@@ -111,7 +114,7 @@ impl<'a> Reply<'a> {
         self.authoritative = true;
     }
 
-    /// The reply refers to others.
+    /// Marks the reply as a referral by clearing the AA bit.
     pub(crate) fn set_referral(&mut self) {
         self.authoritative = false;
     }
@@ -121,17 +124,17 @@ impl<'a> Reply<'a> {
         self.rcode = rcode;
     }
 
-    /// Says that something that belongs into the reply is not there (RFC 2181 §9).
+    /// Sets the TC bit to indicate that required data did not fit (RFC 2181 §9).
     pub(crate) fn truncate(&mut self) {
         self.truncated = true;
     }
 
-    /// What is written so far.
+    /// The bytes written so far.
     pub(crate) fn written(&self) -> &[u8] {
         self.out.get(..self.length).unwrap_or_default()
     }
 
-    /// Appends a record set whose owner is the ancestor of `name` at `depth`; returns where it begins.
+    /// Appends a record set whose owner is the ancestor of `name` at `depth`, and returns its start offset.
     pub(crate) fn put(
         &mut self,
         section: Section,
@@ -139,50 +142,53 @@ impl<'a> Reply<'a> {
         depth: usize,
         set: Blob<'_>,
     ) -> Result<usize, Full> {
-        let place = name.place(depth);
-        if usize::from(place) >= POINTER_END {
-            return self.put_unpointed(section, name.suffix(depth), set);
+        let owner_offset = name.offset_at(depth);
+        if usize::from(owner_offset) >= POINTER_END {
+            return self.put_uncompressed(section, name.suffix(depth), set);
         }
         let start = self.length;
-        let owner = (0xc000 | place).to_be_bytes();
-        let to = self.room(set.records.len())?;
-        to.copy_from_slice(set.records);
-        if owner != TO_QUESTION {
-            for (data, _) in set.data() {
-                write(to, data - RECORD_HEAD, owner);
+        let owner = (0xc000 | owner_offset).to_be_bytes();
+        let dest = self.reserve(set.records.len())?;
+        dest.copy_from_slice(set.records);
+        if owner != QNAME_POINTER {
+            for (data, _) in set.data_ranges() {
+                write_u16(dest, data - RECORD_HEAD, owner);
             }
         }
         for fixup in set.fixups() {
             let target = match fixup.target {
-                Target::Owner(depth) => usize::from(name.place(usize::from(depth))),
-                Target::Inside(at) => start + usize::from(at),
+                Target::Owner(depth) => usize::from(name.offset_at(usize::from(depth))),
+                Target::Inside(offset) => start + usize::from(offset),
             };
-            // Every target is near enough: sets with pointers inside only follow a chain of bounded length.
+            // Every target is within pointer range, because only a chain of bounded length precedes a set
+            // with internal pointers.
             let target = u16::try_from(target).unwrap_or_default();
-            write(to, usize::from(fixup.at), (0xc000 | target).to_be_bytes());
+            write_u16(dest, usize::from(fixup.offset), (0xc000 | target).to_be_bytes());
         }
-        self.count(section, set.count);
+        self.add_to_count(section, set.count);
         Ok(start)
     }
 
-    /// As [`Reply::put`], for an owner that no pointer reaches. Only addresses come here; they hold no names.
-    fn put_unpointed(&mut self, section: Section, owner: &[u8], set: Blob<'_>) -> Result<usize, Full> {
+    /// Like [`Reply::put`], for an owner beyond the range of compression pointers. Only address records take
+    /// this path, and their RDATA has no names.
+    fn put_uncompressed(&mut self, section: Section, owner: &[u8], set: Blob<'_>) -> Result<usize, Full> {
         let start = self.length;
-        let extra = usize::from(set.count) * (owner.len() - TO_QUESTION.len());
-        let mut to = self.room(set.records.len() + extra)?;
-        for (from, end) in set.data() {
-            let record = set.records.get(from - RECORD_HEAD + TO_QUESTION.len()..end).unwrap_or_default();
+        let extra = usize::from(set.count) * (owner.len() - QNAME_POINTER.len());
+        let mut dest = self.reserve(set.records.len() + extra)?;
+        for (from, end) in set.data_ranges() {
+            let record = set.records.get(from - RECORD_HEAD + QNAME_POINTER.len()..end).unwrap_or_default();
             for part in [owner, record] {
-                let (head, rest) = to.split_at_mut_checked(part.len()).ok_or(Full)?;
+                let (head, rest) = dest.split_at_mut_checked(part.len()).ok_or(Full)?;
                 head.copy_from_slice(part);
-                to = rest;
+                dest = rest;
             }
         }
-        self.count(section, set.count);
+        self.add_to_count(section, set.count);
         Ok(start)
     }
 
-    /// Appends one compiled record without compressed data. Its owner is `labels` below the ancestor of `name` at `depth`.
+    /// Appends one compiled record without compressed data. Its owner is `labels` below the ancestor of
+    /// `name` at `depth`.
     pub(crate) fn put_record(
         &mut self,
         section: Section,
@@ -190,23 +196,24 @@ impl<'a> Reply<'a> {
         record: &[u8],
         ttl: u32,
     ) -> Result<(), Full> {
-        let place = name.place(depth);
-        let pointer = (0xc000 | place).to_be_bytes();
-        let suffix = if usize::from(place) < POINTER_END { &pointer } else { name.suffix(depth) };
-        let record = record.get(TO_QUESTION.len()..).ok_or(Full)?;
+        let owner_offset = name.offset_at(depth);
+        let pointer = (0xc000 | owner_offset).to_be_bytes();
+        let suffix = if usize::from(owner_offset) < POINTER_END { &pointer } else { name.suffix(depth) };
+        let record = record.get(QNAME_POINTER.len()..).ok_or(Full)?;
         let owner_bytes = labels.len() + suffix.len();
-        let (owner, rest) = self.room(owner_bytes + record.len())?.split_at_mut(owner_bytes);
+        let (owner, rest) = self.reserve(owner_bytes + record.len())?.split_at_mut(owner_bytes);
         owner[..labels.len()].copy_from_slice(labels);
         owner[labels.len()..].copy_from_slice(suffix);
         rest.copy_from_slice(record);
         rest.get_mut(4..8).ok_or(Full)?.copy_from_slice(&ttl.to_be_bytes());
-        self.count(section, 1);
+        self.add_to_count(section, 1);
         Ok(())
     }
 
-    /// Appends the alias that a DNAME makes of `name` (RFC 6672 §3.1); returns where its target is.
+    /// Appends the CNAME that a DNAME synthesizes for `name` (RFC 6672 §3.1), and returns the offset of its
+    /// target.
     ///
-    /// `dname` is where the DNAME's target is in the reply; `depth` is its owner's.
+    /// `dname` is the reply offset of the DNAME's target, and `depth` is the depth of the DNAME's owner.
     pub(crate) fn put_synthesized(
         &mut self,
         name: &Labels,
@@ -218,78 +225,78 @@ impl<'a> Reply<'a> {
         let start = self.length;
         let target = start + RECORD_HEAD;
         let mut head = [0; RECORD_HEAD];
-        head[..2].copy_from_slice(&(0xc000 | name.place(name.depth())).to_be_bytes());
+        head[..2].copy_from_slice(&(0xc000 | name.offset_at(name.depth())).to_be_bytes());
         head[2..4].copy_from_slice(&rtype::CNAME.to_be_bytes());
         head[4..6].copy_from_slice(&rtype::CLASS_IN.to_be_bytes());
         head[6..10].copy_from_slice(&ttl.to_be_bytes());
         head[10..].copy_from_slice(&u16::try_from(prefix + 2).unwrap_or_default().to_be_bytes());
-        self.room(RECORD_HEAD + prefix + 2)?[..RECORD_HEAD].copy_from_slice(&head);
-        let mut at = target;
+        self.reserve(RECORD_HEAD + prefix + 2)?[..RECORD_HEAD].copy_from_slice(&head);
+        let mut offset = target;
         for depth in (depth + 1..=name.depth()).rev() {
-            // From the message, since there the label has its own case.
-            let from = usize::from(name.place(depth));
+            // Copy the label from the message, which has its original case.
+            let from = usize::from(name.offset_at(depth));
             let label = self.out.get(from).map_or(0, |length| usize::from(*length));
-            self.out.copy_within(from..=from + label, at);
-            at += 1 + label;
+            self.out.copy_within(from..=from + label, offset);
+            offset += 1 + label;
         }
         let pointer = u16::try_from(dname).unwrap_or_default();
-        write(self.out, at, (0xc000 | pointer).to_be_bytes());
-        self.count(Section::Answer, 1);
+        write_u16(self.out, offset, (0xc000 | pointer).to_be_bytes());
+        self.add_to_count(Section::Answer, 1);
         Ok(target)
     }
 
-    /// Appends a text of the class CH as the answer to the question; it is at most 255 octets.
+    /// Appends a TXT record of class CH to the answer section. `text` has at most 255 octets.
     pub(crate) fn put_chaos_text(&mut self, text: &[u8]) -> Result<(), Full> {
         let length = u8::try_from(text.len()).map_err(|_long| Full)?;
         let mut head = [0; RECORD_HEAD + 1];
-        head[..2].copy_from_slice(&TO_QUESTION);
+        head[..2].copy_from_slice(&QNAME_POINTER);
         head[2..4].copy_from_slice(&rtype::TXT.to_be_bytes());
         head[4..6].copy_from_slice(&rtype::CLASS_CH.to_be_bytes());
         head[10..12].copy_from_slice(&(u16::from(length) + 1).to_be_bytes());
         head[12] = length;
-        let (start, rest) = self.room(head.len() + text.len())?.split_at_mut(head.len());
+        let (start, rest) = self.reserve(head.len() + text.len())?.split_at_mut(head.len());
         start.copy_from_slice(&head);
         rest.copy_from_slice(text);
-        self.count(Section::Answer, 1);
+        self.add_to_count(Section::Answer, 1);
         Ok(())
     }
 
-    /// Takes the next `length` octets.
-    fn room(&mut self, length: usize) -> Result<&mut [u8], Full> {
+    /// Reserves the next `length` octets of the reply.
+    fn reserve(&mut self, length: usize) -> Result<&mut [u8], Full> {
         let end = self.length.checked_add(length).filter(|&end| end <= self.end).ok_or(Full)?;
-        let room = self.out.get_mut(self.length..end).ok_or(Full)?;
+        let space = self.out.get_mut(self.length..end).ok_or(Full)?;
         self.length = end;
-        Ok(room)
+        Ok(space)
     }
 
-    fn count(&mut self, section: Section, more: u16) {
+    fn add_to_count(&mut self, section: Section, added: u16) {
         let count = &mut self.counts[section as usize];
-        *count = count.saturating_add(more);
+        *count = count.saturating_add(added);
     }
 
     /// Appends OPT, writes the header, and returns the length of the reply.
     pub(crate) fn finish(mut self, header: Header) -> Option<usize> {
         if let Some(edns) = self.edns {
             let extended = self.rcode.0.to_be_bytes()[0] << 4 | self.rcode.0.to_le_bytes()[0] >> 4;
-            let [p0, p1] = OUR_UDP_BYTES.to_be_bytes();
+            let [p0, p1] = ADVERTISED_UDP_BYTES.to_be_bytes();
             let flags = if edns.dnssec { 0x80 } else { 0 };
             let end = self.length + self.opt_bytes();
             let [l0, l1] = u16::try_from(self.opt_bytes() - OPT_BYTES).unwrap_or(0).to_be_bytes();
             let opt = [0, 0, 41, p0, p1, extended, 0, flags, 0, l0, l1];
-            let (to, mut options) = self.out.get_mut(self.length..end)?.split_at_mut(OPT_BYTES);
-            to.copy_from_slice(&opt);
+            let (dest, mut options) = self.out.get_mut(self.length..end)?.split_at_mut(OPT_BYTES);
+            dest.copy_from_slice(&opt);
             for (code, data) in [(NSID, self.nsid), (COOKIE, self.cookie)] {
                 if data.is_empty() {
                     continue;
                 }
                 let (option, rest) = options.split_at_mut_checked(OPTION_HEAD + data.len())?;
-                write(option, 0, code);
-                write(option, 2, u16::try_from(data.len()).ok()?.to_be_bytes());
+                write_u16(option, 0, code);
+                write_u16(option, 2, u16::try_from(data.len()).ok()?.to_be_bytes());
                 option[OPTION_HEAD..].copy_from_slice(data);
                 options = rest;
             }
             self.length = end;
-            self.count(Section::Additional, 1);
+            self.add_to_count(Section::Additional, 1);
         }
         let head = self.header(header);
         self.out.first_chunk_mut::<HEADER>()?.copy_from_slice(&head);
@@ -305,19 +312,19 @@ impl<'a> Reply<'a> {
             | flag(self.authoritative, 4)
             | flag(self.truncated, 2)
             | flag(header.recursion_desired, 1);
-        // CD is a wish to resolvers; an authoritative server clears it (RFC 4035 §3.1.6).
+        // The CD bit is meant for resolvers; an authoritative server clears it (RFC 4035 §3.1.6).
         head[3] = self.rcode.0.to_le_bytes()[0] & 0xf;
         let counts = [self.questions, self.counts[0], self.counts[1], self.counts[2]];
-        for (to, count) in head[4..].chunks_exact_mut(2).zip(counts) {
-            to.copy_from_slice(&count.to_be_bytes());
+        for (dest, count) in head[4..].chunks_exact_mut(2).zip(counts) {
+            dest.copy_from_slice(&count.to_be_bytes());
         }
         head
     }
 }
 
-/// Writes a number of 16 bits if it is in bounds, as it always is.
-fn write(to: &mut [u8], at: usize, number: [u8; 2]) {
-    if let Some(to) = to.get_mut(at..at + 2) {
-        to.copy_from_slice(&number);
+/// Writes a 16-bit value at `offset`. The offset is always in bounds; the check only avoids a panic path.
+fn write_u16(dest: &mut [u8], offset: usize, number: [u8; 2]) {
+    if let Some(dest) = dest.get_mut(offset..offset + 2) {
+        dest.copy_from_slice(&number);
     }
 }

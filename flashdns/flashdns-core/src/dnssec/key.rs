@@ -25,7 +25,7 @@ impl Key {
         Some(Key { secret, dnskey })
     }
 
-    /// The data of its DNSKEY record.
+    /// The RDATA of the key's DNSKEY record.
     pub fn dnskey(&self) -> &[u8] {
         &self.dnskey
     }
@@ -50,7 +50,8 @@ impl Key {
         let mut records: Vec<_> = set.data.iter().map(|data| rdata::canonical(set.rtype, data)).collect();
         records.sort_unstable();
         records.dedup();
-        let (mut input, owner) = (header.to_vec(), set.owner.to_lowercase());
+        let mut input = header.to_vec();
+        let owner = set.owner.to_lowercase();
         for data in records {
             input.extend(owner.as_wire());
             input.extend(set.rtype.to_be_bytes());

@@ -1,43 +1,43 @@
-//! The data of one record: text to octets and back.
+//! Converts the RDATA of one record between text and wire format.
 //!
-//! There are three texts. What a person or a program types is read by [`parse_data`]; what is shown to them is
-//! written by [`data_text`]; what is kept in the metadata store is written by [`stored_text`], in a form that every
-//! release reads, since name servers of two releases follow one store during an upgrade, and read by [`parse_stored`],
-//! which takes whatever any release has stored.
+//! There are three text forms. [`parse_data`] parses user input, and [`data_text`] formats data for display.
+//! [`stored_text`] formats data for the metadata store in a form that every release can parse, because name
+//! servers of two releases share one store during an upgrade. [`parse_stored`] accepts anything that any
+//! release has stored.
 
 use super::{
-    field::{Field, Reason, Words},
-    lexer::{Token, words},
-    naming::Naming,
+    field::{Field, Reason, TokenReader},
+    lexer::{Token, tokenize},
+    naming::NameContext,
     octets, type_name, types,
 };
 use crate::{Name, rdata::is_well_formed, rtype};
 
-/// Octets of one record's text: more than the largest data takes with every octet escaped.
+/// Maximum length of one record's text. It exceeds the largest RDATA with every octet escaped.
 pub const DATA_TEXT_BYTES_MAX: usize = 5 * 65_535;
 
-/// How much of a text an error shows.
-const SHOWN_CHARS: usize = 80;
+/// Maximum number of input characters quoted in an error.
+const EXCERPT_CHARS_MAX: usize = 80;
 
-/// What begins the form for unknown types (RFC 3597 §5).
+/// The prefix of the generic RDATA form (RFC 3597 §5).
 const GENERIC: &str = "\\#";
 
-/// Why a text is not the data of its type.
+/// An error from parsing RDATA.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rtype} data {text:?}: {reason}; expected {accepted}")]
 pub struct DataError {
     /// The type's name.
     pub rtype: String,
-    /// The text, cut short.
+    /// The input, truncated.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason why the input is invalid.
     pub reason: Reason,
-    /// What would be right.
+    /// A description of the expected syntax.
     pub accepted: &'static str,
 }
 
-/// What the data of a type looks like.
-pub(super) const fn accepted(rtype: u16) -> &'static str {
+/// Describes the RDATA syntax of a type, for error messages.
+pub(super) const fn expected_syntax(rtype: u16) -> &'static str {
     match rtype {
         rtype::A => "an IPv4 address, as in 192.0.2.1",
         rtype::AAAA => "an IPv6 address, as in 2001:db8::1",
@@ -54,40 +54,41 @@ pub(super) const fn accepted(rtype: u16) -> &'static str {
     }
 }
 
-/// The data that a person or a program means by `text`, uncompressed.
+/// Parses user input into uncompressed RDATA.
 ///
-/// A name without a final dot is whole if it has dots inside, and a label of `zone` if not. Text that does not begin
-/// with a quote is one string, spaces and all; strings of more than 255 octets are cut.
+/// A name without a trailing dot is absolute if it contains a dot, and otherwise relative to `zone`. Text
+/// that does not start with a quote is a single string, including its spaces. Strings longer than 255 octets
+/// are split.
 ///
 /// # Errors
-/// [`DataError`].
+/// If `text` is not valid for `rtype`.
 pub fn parse_data(rtype: u16, text: &str, zone: &Name) -> Result<Box<[u8]>, DataError> {
-    parse(rtype, text, Naming::Typed(zone))
+    parse(rtype, text, NameContext::UserInput(zone))
 }
 
-/// The data that the store has as `text`.
+/// Parses RDATA text from the metadata store.
 ///
 /// # Errors
-/// [`DataError`]; no release stores such a text.
+/// If `text` is not valid for `rtype`. No release stores such text.
 pub fn parse_stored(rtype: u16, text: &str) -> Result<Box<[u8]>, DataError> {
-    // The first release wrote these into some texts as they are. Of a person they are a mistake.
-    let escaped = text.contains(['\u{7f}', '\u{a0}']);
-    let escaped = escaped.then(|| text.replace('\u{7f}', "\\127").replace('\u{a0}', "\\194\\160"));
-    parse(rtype, escaped.as_deref().unwrap_or(text), Naming::Stored)
+    // The first release stored these characters unescaped in some records. In user input they are a mistake.
+    let needs_escaping = text.contains(['\u{7f}', '\u{a0}']);
+    let escaped = needs_escaping.then(|| text.replace('\u{7f}', "\\127").replace('\u{a0}', "\\194\\160"));
+    parse(rtype, escaped.as_deref().unwrap_or(text), NameContext::Stored)
 }
 
-fn parse(rtype: u16, text: &str, naming: Naming<'_>) -> Result<Box<[u8]>, DataError> {
-    let parsed = typed_words(rtype, text).and_then(|words| read(rtype, &words, naming));
+fn parse(rtype: u16, text: &str, naming: NameContext<'_>) -> Result<Box<[u8]>, DataError> {
+    let parsed = tokenize_input(rtype, text).and_then(|tokens| read(rtype, &tokens, naming));
     parsed.map(Vec::into_boxed_slice).map_err(|reason| DataError {
         rtype: type_name(rtype),
-        text: text.chars().take(SHOWN_CHARS).collect(),
+        text: text.chars().take(EXCERPT_CHARS_MAX).collect(),
         reason,
-        accepted: accepted(rtype),
+        accepted: expected_syntax(rtype),
     })
 }
 
-/// How many words come before text that goes on up to the end, whatever is in it.
-const fn words_before_text(rtype: u16) -> Option<usize> {
+/// For types that end in free text, returns the number of fields before that text.
+const fn fields_before_text(rtype: u16) -> Option<usize> {
     match rtype {
         // TXT, NINFO, SPF, AVC.
         rtype::TXT | 56 | 99 | 258 => Some(0),
@@ -97,30 +98,31 @@ const fn words_before_text(rtype: u16) -> Option<usize> {
     }
 }
 
-/// The words of a text that was typed: a shell takes off the quotes that a person puts around a text.
-fn typed_words(rtype: u16, text: &str) -> Result<Vec<Token<'_>>, Reason> {
+/// Tokenizes user input. Free text may be unquoted, because a shell strips the quotes that the user typed.
+fn tokenize_input(rtype: u16, text: &str) -> Result<Vec<Token<'_>>, Reason> {
     if text.len() > DATA_TEXT_BYTES_MAX {
         return Err("the text is too long".into());
     }
-    let text = trimmed(text);
-    let Some(before) = words_before_text(rtype).filter(|_| !text.starts_with(GENERIC)) else {
-        return Ok(words(text.as_bytes())?);
+    let text = trim_blanks(text);
+    let Some(leading_fields) = fields_before_text(rtype).filter(|_| !text.starts_with(GENERIC)) else {
+        return Ok(tokenize(text.as_bytes())?);
     };
-    let mut free = text;
-    for _ in 0..before {
-        free = free.split_once([' ', '\t']).map_or("", |(_, rest)| rest.trim_start_matches([' ', '\t']));
+    let mut free_text = text;
+    for _ in 0..leading_fields {
+        free_text =
+            free_text.split_once([' ', '\t']).map_or("", |(_, rest)| rest.trim_start_matches([' ', '\t']));
     }
-    if free.starts_with('"') || free.is_empty() {
-        return Ok(words(text.as_bytes())?);
+    if free_text.starts_with('"') || free_text.is_empty() {
+        return Ok(tokenize(text.as_bytes())?);
     }
-    check_free(free)?;
-    let mut all = words(&text.as_bytes()[..text.len() - free.len()])?;
-    all.push(Token { text: free.as_bytes(), quoted: true });
-    Ok(all)
+    check_free_text(free_text)?;
+    let mut tokens = tokenize(&text.as_bytes()[..text.len() - free_text.len()])?;
+    tokens.push(Token { text: free_text.as_bytes(), quoted: true });
+    Ok(tokens)
 }
 
-/// The text without blanks around it, but for one that a backslash makes a part of it.
-fn trimmed(text: &str) -> &str {
+/// Trims surrounding spaces and tabs, but keeps a trailing one that is escaped with a backslash.
+fn trim_blanks(text: &str) -> &str {
     const BLANKS: [char; 2] = [' ', '\t'];
     let text = text.trim_start_matches(BLANKS);
     let bare = text.trim_end_matches(BLANKS);
@@ -128,8 +130,8 @@ fn trimmed(text: &str) -> &str {
     text.get(..bare.len() + backslashes % 2).unwrap_or(bare)
 }
 
-/// Refuses what would not be published as it was typed.
-fn check_free(text: &str) -> Result<(), &'static str> {
+/// Rejects free text that would not be published exactly as entered.
+fn check_free_text(text: &str) -> Result<(), &'static str> {
     if text.contains(|character: char| character.is_control() && character != '\t') {
         return Err("control characters have to be written as \\DDD");
     }
@@ -144,23 +146,23 @@ fn check_free(text: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The data that `words` are the presentation form of.
-pub(super) fn read(rtype: u16, words: &[Token<'_>], naming: Naming<'_>) -> Result<Vec<u8>, Reason> {
+/// Parses presentation-format tokens into RDATA.
+pub(super) fn read(rtype: u16, tokens: &[Token<'_>], naming: NameContext<'_>) -> Result<Vec<u8>, Reason> {
     let fields = types::fields(rtype);
     let mut data = Vec::with_capacity(32);
-    match words {
-        [] if !matches!(naming, Naming::Stored) => return Err("the data is empty".into()),
-        [first, rest @ ..] if first.is(GENERIC) => {
+    match tokens {
+        [] if !matches!(naming, NameContext::Stored) => return Err("the data is empty".into()),
+        [first, rest @ ..] if first.is_keyword(GENERIC) => {
             data = generic_octets(rest).ok_or("expected \\# LENGTH HEX, with LENGTH octets")?;
         }
         _ if fields.is_empty() => return Err("this type supports only the generic form (RFC 3597)".into()),
         _ => {
-            let mut words = Words::new(words, naming);
+            let mut tokens = TokenReader::new(tokens, naming);
             for field in fields {
-                field.read(&mut words, &mut data)?;
+                field.read(&mut tokens, &mut data)?;
             }
-            if let Some(left) = words.peek() {
-                return Err(format!("unexpected trailing field {:?}", left.shown()).into());
+            if let Some(trailing) = tokens.peek() {
+                return Err(format!("unexpected trailing field {:?}", trailing.excerpt()).into());
             }
         }
     }
@@ -168,55 +170,58 @@ pub(super) fn read(rtype: u16, words: &[Token<'_>], naming: Naming<'_>) -> Resul
     Ok(data)
 }
 
-fn generic_octets(words: &[Token<'_>]) -> Option<Vec<u8>> {
-    let (length, hex) = words.split_first()?;
+fn generic_octets(tokens: &[Token<'_>]) -> Option<Vec<u8>> {
+    let (length, hex) = tokens.split_first()?;
     let length: usize = std::str::from_utf8(length.text).ok()?.parse().ok()?;
-    octets::unhex(hex.iter().map(|word| word.text)).filter(|octets| octets.len() == length)
+    octets::decode_hex(hex.iter().map(|token| token.text)).filter(|octets| octets.len() == length)
 }
 
-/// Whether `data` is data of its type: uncompressed, complete, nothing behind it.
+/// Checks that `data` is valid RDATA for `rtype`: uncompressed, complete and without trailing bytes.
 pub(super) fn check(rtype: u16, data: &[u8]) -> Result<(), &'static str> {
-    const WRONG: &str = "invalid data for this type";
+    const INVALID: &str = "invalid data for this type";
     if data.len() > usize::from(u16::MAX) {
         return Err("more than 65,535 octets");
     }
     let is_simple = matches!(rtype, rtype::A | rtype::AAAA);
-    // What the first release took as it came may be in any zone.
-    let is_right = is_simple || !types::is_known_to_all(rtype) || fields_text(rtype, data).is_some();
-    if is_right && is_well_formed(rtype, data) { Ok(()) } else { Err(WRONG) }
+    // The first release did not validate types that it did not know, so zones may hold arbitrary data for
+    // them.
+    let is_valid =
+        is_simple || !types::is_known_to_first_release(rtype) || fields_text(rtype, data).is_some();
+    if is_valid && is_well_formed(rtype, data) { Ok(()) } else { Err(INVALID) }
 }
 
-/// The text of each part in a row; `None` when the octets are not made of these parts.
+/// Formats each field in turn. Returns `None` if `data` does not match the type's fields.
 fn fields_text(rtype: u16, data: &[u8]) -> Option<String> {
     let mut text = String::with_capacity(data.len() + 16);
     let mut rest = data;
     for field in types::fields(rtype) {
-        field.show(&mut rest, &mut text)?;
+        field.format(&mut rest, &mut text)?;
     }
     rest.is_empty().then_some(text)
 }
 
-/// The presentation form of `data`, on one line, names absolute.
+/// Formats `data` on one line, with absolute names.
 ///
-/// [`parse_data`] makes the same octets of it. Data that is not well-formed, or that its type's form cannot
-/// express, is written in the form for unknown types.
+/// [`parse_data`] parses the result back to the same octets. Data that is malformed, or that its type's
+/// syntax cannot express, is written in the generic form (RFC 3597).
 pub fn data_text(rtype: u16, data: &[u8]) -> String {
     let text = fields_text(rtype, data).filter(|text| !text.is_empty());
-    let is_same = |text: &String| {
-        let again = words(text.as_bytes()).map_err(Reason::from);
-        let again = again.and_then(|words| read(rtype, &words, Naming::File(&Name::root())));
-        again.is_ok_and(|again| again == data)
+    let round_trips = |text: &String| {
+        let reparsed = tokenize(text.as_bytes())
+            .map_err(Reason::from)
+            .and_then(|tokens| read(rtype, &tokens, NameContext::File(&Name::root())));
+        reparsed.is_ok_and(|octets| octets == data)
     };
-    let is_plain = types::fields(rtype).iter().all(|field| field.is_plain());
-    text.filter(|text| is_plain || is_same(text)).unwrap_or_else(|| generic(data))
+    let always_round_trips = types::fields(rtype).iter().all(|field| field.always_round_trips());
+    text.filter(|text| always_round_trips || round_trips(text)).unwrap_or_else(|| generic_text(data))
 }
 
-/// The text of `data` that every release reads as the same octets.
+/// Formats `data` for the metadata store, so that every release parses it to the same octets.
 pub fn stored_text(rtype: u16, data: &[u8]) -> String {
-    if types::is_known_to_all(rtype) && Field::is_read_by_all(rtype, data) {
+    if types::is_known_to_first_release(rtype) && Field::is_backward_compatible(rtype, data) {
         data_text(rtype, data)
     } else {
-        generic(data)
+        generic_text(data)
     }
 }
 
@@ -225,24 +230,26 @@ pub(crate) fn has_names(rtype: u16) -> bool {
     types::fields(rtype).iter().any(|field| matches!(field, Field::Name | Field::Mailbox))
 }
 
-/// The names in `data`, in their order; of data that is none of its type, those before what is wrong.
+/// Returns the domain names in `data`, in order, up to the first malformed field.
 pub(crate) fn names(rtype: u16, data: &[u8]) -> Vec<Name> {
-    let (mut names, mut rest, mut skipped) = (Vec::new(), data, String::new());
+    let mut names = Vec::new();
+    let mut rest = data;
+    let mut discarded_text = String::new();
     for field in types::fields(rtype) {
-        let before = rest;
-        if field.show(&mut rest, &mut skipped).is_none() {
+        let field_start = rest;
+        if field.format(&mut rest, &mut discarded_text).is_none() {
             break;
         }
         if matches!(field, Field::Name | Field::Mailbox) {
-            let (name, _) = before.split_at(before.len() - rest.len());
+            let (name, _) = field_start.split_at(field_start.len() - rest.len());
             names.extend(Name::from_wire(name));
         }
     }
     names
 }
 
-/// The form for unknown types (RFC 3597 §5).
-fn generic(data: &[u8]) -> String {
+/// Formats `data` in the generic form (RFC 3597 §5).
+fn generic_text(data: &[u8]) -> String {
     let mut text = format!("{GENERIC} {}", data.len());
     if !data.is_empty() {
         text.push(' ');

@@ -1,9 +1,9 @@
-//! `$GENERATE`, BIND's way to write many records as one line (BIND 9 Administrator Reference Manual, "The $GENERATE
-//! Directive").
+//! `$GENERATE`, BIND's way to write many records as one line (BIND 9 Administrator Reference Manual, "The
+//! $GENERATE Directive").
 
 use super::lexer::Token;
 
-/// Records that a file may generate in all: four times what a reverse zone of 65,536 addresses needs.
+/// Maximum number of generated records per file: four times the size of a reverse zone with 65,536 addresses.
 pub(super) const GENERATED_MAX: u64 = 1 << 18;
 
 /// The numbers that a line is repeated for.
@@ -16,8 +16,8 @@ pub(super) struct Range {
 
 impl Range {
     /// Reads `1-100` or `0-255/2`.
-    pub(super) fn read(word: Token<'_>) -> Option<Range> {
-        let text = std::str::from_utf8(word.text).ok()?;
+    pub(super) fn read(token: Token<'_>) -> Option<Range> {
+        let text = std::str::from_utf8(token.text).ok()?;
         let (numbers, step) = text.split_once('/').unwrap_or((text, "1"));
         let (first, last) = numbers.split_once('-')?;
         let number = |text: &str| text.parse::<u32>().ok().map(u64::from);
@@ -34,35 +34,35 @@ impl Range {
     }
 }
 
-/// `text` with `number` in place of each `$`, as its braces say: `${offset,width,base}`.
-pub(super) fn fill(text: &[u8], number: u64) -> Option<Vec<u8>> {
-    let mut filled = Vec::with_capacity(text.len() + 8);
+/// Replaces each `$` or `${offset,width,base}` in `text` with `number`.
+pub(super) fn expand_template(text: &[u8], number: u64) -> Option<Vec<u8>> {
+    let mut expanded = Vec::with_capacity(text.len() + 8);
     let mut rest = text;
     while let Some((&octet, after)) = rest.split_first() {
         rest = after;
         match (octet, after) {
             (b'\\', [escaped, after @ ..]) => {
-                filled.extend([octet, *escaped]);
+                expanded.extend([octet, *escaped]);
                 rest = after;
             }
             (b'$', [b'$', after @ ..]) => {
-                filled.extend(b"\\$");
+                expanded.extend(b"\\$");
                 rest = after;
             }
             (b'$', [b'{', after @ ..]) => {
                 let end = after.iter().position(|&octet| octet == b'}')?;
-                let (inside, after) = after.split_at(end);
-                filled.extend(modified(std::str::from_utf8(inside).ok()?, number)?.bytes());
+                let (modifiers, after) = after.split_at(end);
+                expanded.extend(apply_modifiers(std::str::from_utf8(modifiers).ok()?, number)?.bytes());
                 rest = &after[1..];
             }
-            (b'$', _) => filled.extend(number.to_string().bytes()),
-            _ => filled.push(octet),
+            (b'$', _) => expanded.extend(number.to_string().bytes()),
+            _ => expanded.push(octet),
         }
     }
-    Some(filled)
+    Some(expanded)
 }
 
-fn modified(modifiers: &str, number: u64) -> Option<String> {
+fn apply_modifiers(modifiers: &str, number: u64) -> Option<String> {
     const WIDTH_MAX: usize = 255;
     let mut parts = modifiers.split(',');
     let offset: i64 = parts.next()?.parse().ok()?;
@@ -81,12 +81,11 @@ fn modified(modifiers: &str, number: u64) -> Option<String> {
     .filter(|_| parts.next().is_none())
 }
 
-/// Digits from the last to the first, with dots between them, as reverse zones of IPv6 have them. The width counts
-/// the dots.
+/// Reverses the digits and joins them with dots, as in IPv6 reverse zones. `width` includes the dots.
 fn nibbles(digits: &str, width: usize) -> String {
-    let least = width.div_ceil(2);
-    let filled = format!("{digits:0>least$}");
-    filled.chars().rev().map(String::from).collect::<Vec<_>>().join(".")
+    let digits_min = width.div_ceil(2);
+    let padded = format!("{digits:0>digits_min$}");
+    padded.chars().rev().map(String::from).collect::<Vec<_>>().join(".")
 }
 
 #[cfg(test)]
@@ -94,8 +93,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_take_the_place_of_dollars() {
-        for (text, filled) in [
+    fn template_substitutes_number() {
+        for (text, expected) in [
             ("host-$", "host-10"),
             ("a$b$", "a10b10"),
             (r"\$$", r"\$10"),
@@ -106,21 +105,21 @@ mod tests {
             ("${0,3,n}.x", "a.0.x"),
             ("${0,0,o}", "12"),
         ] {
-            assert_eq!(fill(text.as_bytes(), 10).as_deref(), Some(filled.as_bytes()), "{text}");
+            assert_eq!(expand_template(text.as_bytes(), 10).as_deref(), Some(expected.as_bytes()), "{text}");
         }
-        for wrong in ["${", "${}", "${a}", "${0,0,z}", "${0,999}", "${-11}", "${0,0,d,1}"] {
-            assert_eq!(fill(wrong.as_bytes(), 10), None, "{wrong}");
+        for invalid in ["${", "${}", "${a}", "${0,0,z}", "${0,999}", "${-11}", "${0,0,d,1}"] {
+            assert_eq!(expand_template(invalid.as_bytes(), 10), None, "{invalid}");
         }
     }
 
     #[test]
-    fn range_is_walked_in_steps() {
+    fn range_iterates_by_step() {
         let numbers =
             |text: &str| Some(Range::read(Token::bare(text.as_bytes()))?.numbers().collect::<Vec<_>>());
         assert_eq!(numbers("1-3"), Some(vec![1, 2, 3]));
         assert_eq!(numbers("0-5/2"), Some(vec![0, 2, 4]));
-        for wrong in ["3-1", "1-3/0", "1", "a-b", "-1-3", "1-4294967296"] {
-            assert_eq!(numbers(wrong), None, "{wrong}");
+        for invalid in ["3-1", "1-3/0", "1", "a-b", "-1-3", "1-4294967296"] {
+            assert_eq!(numbers(invalid), None, "{invalid}");
         }
     }
 }

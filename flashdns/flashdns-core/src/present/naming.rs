@@ -5,87 +5,90 @@ use std::borrow::Cow;
 use super::octets::{unescape, unescaped};
 use crate::{Name, NameError};
 
-/// Where a text comes from, which decides how its names are completed.
+/// The source of a text, which determines how its relative names are resolved.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Naming<'a> {
-    /// A zone file: everything without a final dot is below the origin (RFC 1035 §5.1).
+pub(super) enum NameContext<'a> {
+    /// A zone file: every name without a trailing dot is relative to the origin (RFC 1035 §5.1).
     File(&'a Name),
-    /// A command line or a call: a single label is below the zone; a name with dots inside is whole, since whoever
-    /// types `mail.example.net` means that name.
-    Typed(&'a Name),
-    /// The store: names are whole.
+    /// CLI or API input: a single label is relative to the zone. A name that contains a dot is absolute,
+    /// because a user who types `mail.example.net` means exactly that name.
+    UserInput(&'a Name),
+    /// The metadata store: all names are absolute.
     Stored,
 }
 
-impl Naming<'_> {
+impl NameContext<'_> {
     /// Reads a name; `@` is the origin.
-    pub(super) fn name(self, text: &[u8]) -> Result<Name, NameError> {
-        let text = shown(text);
+    pub(super) fn parse_name(self, text: &[u8]) -> Result<Name, NameError> {
+        let text = to_str_lossy(text);
         match self {
-            Naming::File(origin) => Name::parse_in(&text, origin),
-            Naming::Stored => Name::parse(&text),
-            Naming::Typed(_) if has_dot(&text) => Name::parse(&text),
-            Naming::Typed(zone) => Name::parse_in(&text, zone),
+            NameContext::File(origin) => Name::parse_in(&text, origin),
+            NameContext::Stored => Name::parse(&text),
+            NameContext::UserInput(_) if has_dot(&text) => Name::parse(&text),
+            NameContext::UserInput(zone) => Name::parse_in(&text, zone),
         }
     }
 
-    /// Reads a mailbox: a name, or an address, whose part before the `@` is the first label (RFC 1035 §8).
-    pub(super) fn mailbox(self, text: &[u8]) -> Result<Name, NameError> {
-        match at_sign(text) {
-            Some(at) if at > 0 && at + 1 < text.len() && !matches!(self, Naming::Stored) => address(text, at),
-            _ => self.name(text),
+    /// Parses a mailbox, given as a name or as an email address. The local part becomes the first label (RFC
+    /// 1035 §8).
+    pub(super) fn parse_mailbox(self, text: &[u8]) -> Result<Name, NameError> {
+        match find_at_sign(text) {
+            Some(offset) if offset > 0 && offset + 1 < text.len() && !matches!(self, NameContext::Stored) => {
+                parse_email_address(text, offset)
+            }
+            _ => self.parse_name(text),
         }
     }
 }
 
-fn shown(text: &[u8]) -> Cow<'_, str> {
+fn to_str_lossy(text: &[u8]) -> Cow<'_, str> {
     String::from_utf8_lossy(text)
 }
 
-/// Where the last `@` is that is no escape.
-fn at_sign(text: &[u8]) -> Option<usize> {
-    unescaped(text).filter(|&(_, octet)| octet == b'@').last().map(|(at, _)| at)
+/// Returns the offset of the last unescaped `@`.
+fn find_at_sign(text: &[u8]) -> Option<usize> {
+    unescaped(text).filter(|&(_, octet)| octet == b'@').last().map(|(offset, _)| offset)
 }
 
 fn has_dot(text: &str) -> bool {
     unescaped(text.as_bytes()).any(|(_, octet)| octet == b'.')
 }
 
-fn address(text: &[u8], at: usize) -> Result<Name, NameError> {
-    let (local, domain) = text.split_at(at);
-    let whole = || shown(text).into_owned();
+fn parse_email_address(text: &[u8], offset: usize) -> Result<Name, NameError> {
+    let (local, domain) = text.split_at(offset);
+    let input = || to_str_lossy(text).into_owned();
     let mut label = Vec::with_capacity(local.len());
-    unescape(local, &mut label).map_err(|_reason| NameError::Escape { text: whole() })?;
-    let domain = Name::parse(&shown(&domain[1..]))?;
+    unescape(local, &mut label).map_err(|_reason| NameError::Escape { text: input() })?;
+    let domain = Name::parse(&to_str_lossy(&domain[1..]))?;
     let length = u8::try_from(label.len()).ok().filter(|length| *length <= 63);
-    let length = length.ok_or_else(|| NameError::LongLabel { text: whole(), found: label.len() })?;
+    let length = length.ok_or_else(|| NameError::LongLabel { text: input(), found: label.len() })?;
     let wire = [&[length], &label[..], domain.as_wire()].concat();
-    Name::from_wire(&wire).map_err(|_long| NameError::LongName { text: whole(), found: wire.len() })
+    Name::from_wire(&wire).map_err(|_long| NameError::LongName { text: input(), found: wire.len() })
 }
 
-/// A name as a person or a program types it: `@` is `zone`, a single label is below it, and a name with dots inside
-/// is whole, with or without the final one.
+/// Parses a name from CLI or API input. `@` is `zone`, a single label is relative to `zone`, and a name that
+/// contains a dot is absolute, with or without the trailing dot.
 ///
 /// # Errors
-/// As [`Name::parse`].
+/// Same as [`Name::parse`].
 pub fn typed_name(text: &str, zone: &Name) -> Result<Name, NameError> {
-    Naming::Typed(zone).name(text.as_bytes())
+    NameContext::UserInput(zone).parse_name(text.as_bytes())
 }
 
-/// A mailbox as a person types it: `admin@example.org` is `admin.example.org.`; else as [`typed_name`].
+/// Like [`typed_name`], but also accepts an email address: `admin@example.org` becomes `admin.example.org.`.
 ///
 /// # Errors
-/// As [`Name::parse`].
+/// Same as [`Name::parse`].
 pub fn typed_mailbox(text: &str, zone: &Name) -> Result<Name, NameError> {
-    Naming::Typed(zone).mailbox(text.as_bytes())
+    NameContext::UserInput(zone).parse_mailbox(text.as_bytes())
 }
 
-/// The owner of a record of `zone` as a person types it. Records are inside their zone, so what is not, is below it:
-/// `www.example.org` is whole in `example.org`, and `_sip._tcp` is relative.
+/// Parses a record owner from CLI or API input. A name without a trailing dot is absolute only if it is
+/// within `zone`: in `example.org`, `www.example.org` is absolute and `_sip._tcp` is relative.
 ///
 /// # Errors
-/// As [`Name::parse`].
+/// Same as [`Name::parse`].
 pub fn typed_owner(text: &str, zone: &Name) -> Result<Name, NameError> {
-    let whole = Name::parse(text).ok().filter(|name| has_dot(text) && name.is_within(zone));
-    whole.map_or_else(|| Name::parse_in(text, zone), Ok)
+    let absolute = Name::parse(text).ok().filter(|name| has_dot(text) && name.is_within(zone));
+    absolute.map_or_else(|| Name::parse_in(text, zone), Ok)
 }

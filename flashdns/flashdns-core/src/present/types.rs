@@ -1,6 +1,6 @@
 //! Names and field layouts of record types (IANA, DNS parameters).
 //!
-//! A type that is missing here is carried all the same, in the form for unknown types (RFC 3597).
+//! Types that are not listed here are still supported, in the generic form (RFC 3597).
 
 use super::field::Field::{
     self, Address4, Address6, Algorithm, Base32, Base64, Certificate, Eui, Groups, Hex, Hip, Location,
@@ -100,8 +100,8 @@ const NAMES: [(u16, &str); 88] = [
     (257, "CAA"),
 ];
 
-/// Those beyond: few, and seldom asked for.
-const LATER_NAMES: [(u16, &str); 9] = [
+/// Mnemonics of the rarely used types above 257.
+const RARE_NAMES: [(u16, &str); 9] = [
     (258, "AVC"),
     (259, "DOA"),
     (260, "AMTRELAY"),
@@ -113,27 +113,27 @@ const LATER_NAMES: [(u16, &str); 9] = [
     (32_769, "DLV"),
 ];
 
-/// How IANA spells what we call otherwise.
-const ALSO: (u16, &str) = (23, "NSAP-PTR");
+/// IANA's spelling of the type that is stored as `NSAPPTR`.
+const NSAP_PTR_ALIAS: (u16, &str) = (23, "NSAP-PTR");
 
 /// The mnemonic of a type.
 pub(super) fn mnemonic(rtype: u16) -> Option<&'static str> {
-    let table: &[(u16, &str)] = if rtype > 257 { &LATER_NAMES } else { &NAMES };
-    table.binary_search_by_key(&rtype, |(number, _)| *number).ok().map(|at| table[at].1)
+    let table: &[(u16, &str)] = if rtype > 257 { &RARE_NAMES } else { &NAMES };
+    table.binary_search_by_key(&rtype, |(number, _)| *number).ok().map(|index| table[index].1)
 }
 
-/// The number of a mnemonic, or of `TYPE123` (RFC 3597 §5); case does not matter.
+/// Parses a mnemonic or `TYPE123` (RFC 3597 §5), ignoring case.
 pub(super) fn number(text: &[u8]) -> Option<u16> {
-    let named = NAMES.iter().chain(&LATER_NAMES).chain([&ALSO]);
-    let found = named.into_iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(text));
-    found.map(|(number, _)| *number).or_else(|| {
+    let entries = NAMES.iter().chain(&RARE_NAMES).chain([&NSAP_PTR_ALIAS]);
+    let entry = entries.into_iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(text));
+    entry.map(|(number, _)| *number).or_else(|| {
         let (prefix, digits) = text.split_at_checked(4)?;
         let digits = std::str::from_utf8(digits).ok().filter(|_| prefix.eq_ignore_ascii_case(b"TYPE"))?;
         digits.bytes().all(|octet| octet.is_ascii_digit()).then(|| digits.parse().ok())?
     })
 }
 
-/// What the data of a type is made of; nothing: it has only the form for unknown types.
+/// Returns the RDATA fields of a type. Empty if the type has only the generic form.
 pub(super) const fn fields(rtype: u16) -> &'static [Field] {
     match rtype {
         1 => &[Address4],
@@ -185,9 +185,9 @@ pub(super) const fn fields(rtype: u16) -> &'static [Field] {
     }
 }
 
-/// Whether commit 4d2782a, the first release, knows the type's own form; of all others it reads, and has stored,
-/// the form for unknown types only, with any octets.
-pub(super) const fn is_known_to_all(rtype: u16) -> bool {
+/// Whether the first release (commit 4d2782a) knows the type's presentation format. For all other types, it
+/// reads and stores only the generic form, without validating the octets.
+pub(super) const fn is_known_to_first_release(rtype: u16) -> bool {
     matches!(
         rtype,
         1..=9 | 12..=17 | 28 | 33 | 35 | 39 | 43..=48 | 50..=52 | 59..=61 | 63..=65 | 257
@@ -199,19 +199,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tables_are_sorted_and_names_are_read_back() {
-        for table in [&NAMES[..], &LATER_NAMES] {
+    fn tables_are_sorted_and_mnemonics_round_trip() {
+        for table in [&NAMES[..], &RARE_NAMES] {
             assert!(table.is_sorted_by_key(|(number, _)| *number));
         }
-        for (rtype, name) in NAMES.iter().chain(&LATER_NAMES) {
+        for (rtype, name) in NAMES.iter().chain(&RARE_NAMES) {
             assert_eq!((mnemonic(*rtype), number(name.as_bytes())), (Some(*name), Some(*rtype)));
         }
         assert_eq!(
             (number(b"nsap-ptr"), number(b"type65535"), mnemonic(65_535)),
             (Some(23), Some(65_535), None)
         );
-        for wrong in ["", "TYPE", "TYPE65536", "TYPE+1", "B"] {
-            assert_eq!(number(wrong.as_bytes()), None, "{wrong}");
+        for invalid in ["", "TYPE", "TYPE65536", "TYPE+1", "B"] {
+            assert_eq!(number(invalid.as_bytes()), None, "{invalid}");
         }
     }
 }

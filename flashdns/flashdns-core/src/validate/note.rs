@@ -13,13 +13,13 @@ use crate::{
     zone::node::Node,
 };
 
-/// Notes of one zone.
+/// Maximum number of warnings per zone.
 pub const NOTES_MAX: usize = 100;
 
-/// Something odd. Its text says what and why it matters.
+/// A warning about a likely mistake in a zone. Its message explains the problem.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Note {
-    /// Nobody can reach such a host (RFC 1034 §4.2.1 for name servers).
+    /// An in-zone target host has no address, so it is unreachable (RFC 1034 §4.2.1 for name servers).
     #[error("{owner} {rtype}: {host} is inside the zone, but has no A or AAAA record; add one{}", hint(.meant.as_ref()))]
     NoAddress {
         /// Owner of the set.
@@ -28,22 +28,22 @@ pub enum Note {
         rtype: String,
         /// The host.
         host: Name,
-        /// What it may have been meant to be.
+        /// The name that was probably intended, if a trailing dot is missing.
         meant: Option<Name>,
     },
-    /// An alias of nothing.
+    /// A CNAME, PTR or DNAME points to an in-zone name that does not exist.
     #[error("{owner} {rtype}: {target} is inside the zone, but does not exist{}", hint(.meant.as_ref()))]
     Dangling {
         /// Owner of the set.
         owner: Name,
         /// The type's name.
         rtype: String,
-        /// Where it leads to.
+        /// The nonexistent target.
         target: Name,
-        /// What it may have been meant to be.
+        /// The name that was probably intended, if a trailing dot is missing.
         meant: Option<Name>,
     },
-    /// RFC 2181 §10.3.
+    /// A target host is a CNAME (RFC 2181 §10.3).
     #[error("{owner} {rtype}: {target} is an alias; use its canonical name")]
     Alias {
         /// Owner of the set.
@@ -53,15 +53,15 @@ pub enum Note {
         /// The alias.
         target: Name,
     },
-    /// Only the servers that it is delegated to answer for it.
+    /// A name is occluded by a delegation, so only the child zone's servers answer for it.
     #[error("{owner}: is below the delegation of {cut} and is not glue, so it is never served")]
     Hidden {
         /// The name.
         owner: Name,
-        /// Where the zone ends.
+        /// The delegation point.
         cut: Name,
     },
-    /// What becomes of a name whose final dot was forgotten in a zone file.
+    /// A name ends with the zone name twice, typically because a zone file omitted a trailing dot.
     #[error("{owner} {rtype}: {name} has the zone's name twice; is a final dot missing, as in {meant}?")]
     Doubled {
         /// Owner of the set.
@@ -70,18 +70,18 @@ pub enum Note {
         rtype: String,
         /// The owner, or a name in the data.
         name: Name,
-        /// The name with the zone's once.
+        /// The name without the repeated zone name.
         meant: Name,
     },
-    /// A name with dots inside was typed for a record, and may have been meant whole.
+    /// A multi-label owner was read as relative, but the user may have intended an absolute name.
     #[error("{typed} was read as {owner}, relative to the zone")]
     Completed {
-        /// The name as it would be whole.
+        /// The input, read as an absolute name.
         typed: Name,
         /// Owner of the set.
         owner: Name,
     },
-    /// Strings of a record are joined without a space (RFC 7208 §3.3).
+    /// `v=spf1` is not followed by a space. A record's strings are joined without one (RFC 7208 §3.3).
     #[error(
         "{owner} {rtype}: {text:?} is not a valid SPF record; a space is missing after v=spf1, between two strings"
     )]
@@ -90,28 +90,30 @@ pub enum Note {
         owner: Name,
         /// The type's name.
         rtype: String,
-        /// What mail servers read.
+        /// The joined text that mail servers see.
         text: String,
     },
-    /// RFC 7208 §4.5.
+    /// An owner has several SPF records (RFC 7208 §4.5).
     #[error("{owner} TXT: {found} SPF records; mail servers accept one, so join them")]
     SpfTwice {
         /// Owner of the set.
         owner: Name,
-        /// How many.
+        /// The number of SPF records.
         found: usize,
     },
-    /// A shell ends a word at a space and a command at `;`, and a zone file begins a comment there.
+    /// The text has only its version tag. Unquoted text is cut off at a space or `;` by a shell, and at `;`
+    /// in a zone file.
     #[error("{owner} {rtype}: {text:?} looks truncated; quote the whole text")]
     Cut {
         /// Owner of the set.
         owner: Name,
         /// The type's name.
         rtype: String,
-        /// What is left.
+        /// The truncated text.
         text: String,
     },
-    /// Quotes of a word processor, no-break spaces of a web page, quotes that a shell did not take off.
+    /// The text has a stray character, such as a typographic quote, a no-break space or a leftover shell
+    /// quote.
     #[error("{owner} {rtype}: {text:?}: {found:?} is not valid in this kind of record")]
     Stray {
         /// Owner of the set.
@@ -120,10 +122,10 @@ pub enum Note {
         rtype: String,
         /// The text.
         text: String,
-        /// What does not belong there.
+        /// The stray character.
         found: char,
     },
-    /// This server does not sign.
+    /// The zone stores DNSSEC records, which does not make it a signed zone.
     #[error("{owner} {rtype}: adding DNSSEC records does not sign a zone; use photon dns dnssec enable")]
     Unsigned {
         /// Owner of the set.
@@ -133,61 +135,63 @@ pub enum Note {
     },
 }
 
-fn hint(meant: Option<&Name>) -> String {
-    meant.map_or_else(String::new, |meant| format!("; is a final dot missing, as in {meant}?"))
+fn hint(suggestion: Option<&Name>) -> String {
+    suggestion.map_or_else(String::new, |suggestion| format!("; is a final dot missing, as in {suggestion}?"))
 }
 
-/// The zone's own name servers that are inside it and have no address there. Costs as much as it has servers.
+/// Returns the apex name servers that are inside the zone but have no address record. The cost is
+/// proportional to the number of servers.
 pub fn lame_name_servers(zone: &Zone) -> Vec<Name> {
     let servers = zone.rrset(zone.name(), rtype::NS);
     servers.iter().flat_map(targets).filter(|server| is_lame(zone, server)).collect()
 }
 
 fn is_lame(zone: &Zone, server: &Name) -> bool {
-    // Below a delegation the address is not this zone's to know.
+    // Below a delegation, the address belongs to the child zone.
     server.is_within(zone.name()) && cut_above(zone, server).is_none() && !has_address(zone, server)
 }
 
-/// Whether there is an address of the name.
 fn has_address(zone: &Zone, name: &Name) -> bool {
-    answering(zone, name).is_some_and(|node| node.set(rtype::A).or_else(|| node.set(rtype::AAAA)).is_some())
+    answering_node(zone, name)
+        .is_some_and(|node| node.set(rtype::A).or_else(|| node.set(rtype::AAAA)).is_some())
 }
 
-/// What answers for the name: its own node, or that of the wildcard that stands for it.
-fn answering<'a>(zone: &'a Zone, name: &Name) -> Option<Node<'a>> {
+/// Returns the node that answers for `name`: the exact match, or else the matching wildcard.
+fn answering_node<'a>(zone: &'a Zone, name: &Name) -> Option<Node<'a>> {
     if let Some(node) = zone.node(name.as_wire()) {
         return Some(node);
     }
-    let encloser = ancestors(zone, name).find(|above| zone.node(above.as_wire()).is_some())?;
+    let encloser = ancestors(zone, name).find(|ancestor| zone.node(ancestor.as_wire()).is_some())?;
     zone.node(&[b"\x01*", encloser.as_wire()].concat())
 }
 
 /// The names above `name` that are in the zone, the nearest first.
 fn ancestors(zone: &Zone, name: &Name) -> impl Iterator<Item = Name> {
-    std::iter::successors(name.parent(), Name::parent).take_while(|above| above.is_within(zone.name()))
+    std::iter::successors(name.parent(), Name::parent).take_while(|ancestor| ancestor.is_within(zone.name()))
 }
 
-/// What a name would be without the zone's at its end, where it has dots inside and the zone has nothing else in that part:
-/// somebody may have meant it whole.
-fn whole_reading(zone: &Zone, name: &Name) -> Option<Name> {
-    let part = ancestors(zone, name).find(|above| above.depth() == zone.name().depth() + 1)?;
-    let is_new = zone.node(part.as_wire()).is_none();
+/// Returns `name` without the zone suffix if the user may have intended an absolute name: the relative part
+/// has several labels, and the zone has nothing under the last of them.
+fn absolute_suggestion(zone: &Zone, name: &Name) -> Option<Name> {
+    let subtree_root = ancestors(zone, name).find(|ancestor| ancestor.depth() == zone.name().depth() + 1)?;
+    let is_new = zone.node(subtree_root.as_wire()).is_none();
     without_zone(zone, name).filter(|_| is_new)
 }
 
-/// The name relative to the zone, as if it were whole.
+/// Strips the zone suffix from `name` and returns the rest as an absolute name.
 fn without_zone(zone: &Zone, name: &Name) -> Option<Name> {
     let length = name.as_wire().len().checked_sub(zone.name().as_wire().len())?;
     Name::from_wire(&[name.as_wire().get(..length)?, &[0]].concat()).ok()
 }
 
-/// Whether `typed`, which was completed to `owner`, could be meant whole: it has dots inside, and nothing in that part of the
-/// zone as it was `before`.
-pub fn completed(before: &Zone, typed: &str, owner: &Name) -> Option<Note> {
+/// Returns a warning if the input `typed`, which was expanded to `owner`, may have been intended as an
+/// absolute name: it has several labels, and `before`, the zone before the change, has nothing under the last
+/// of them.
+pub fn relative_owner_note(before: &Zone, typed: &str, owner: &Name) -> Option<Note> {
     let typed = Name::parse(typed).ok().filter(|typed| typed != owner)?;
-    // As in `_sip._tcp`.
+    // Service names such as `_sip._tcp` are relative on purpose.
     let is_service = typed.labels().last().is_some_and(|label| label.starts_with(b"_"));
-    whole_reading(before, owner).filter(|_| !is_service)?;
+    absolute_suggestion(before, owner).filter(|_| !is_service)?;
     Some(Note::Completed { typed, owner: owner.clone() })
 }
 
@@ -203,47 +207,51 @@ fn targets(set: &RrSet) -> Vec<Name> {
     set.data.iter().filter_map(|data| target(data)).collect()
 }
 
-/// The delegation that is above `name`, or its own.
+/// Returns the topmost delegation at or above `name`.
 fn cut_above(zone: &Zone, name: &Name) -> Option<Name> {
     let mut cut = None;
-    let mut at = Some(name.clone());
-    while let Some(here) = at.filter(|here| here != zone.name() && here.is_within(zone.name())) {
-        if zone.node(here.as_wire()).is_some_and(Node::is_cut) {
-            cut = Some(here.clone());
+    let mut cursor = Some(name.clone());
+    while let Some(ancestor) =
+        cursor.filter(|ancestor| ancestor != zone.name() && ancestor.is_within(zone.name()))
+    {
+        if zone.node(ancestor.as_wire()).is_some_and(Node::is_cut) {
+            cut = Some(ancestor.clone());
         }
-        at = here.parent();
+        cursor = ancestor.parent();
     }
     cut
 }
 
-/// What is odd in `zone`, at most [`NOTES_MAX`]. Costs as much as the zone is large.
+/// Returns up to [`NOTES_MAX`] warnings for `zone`. Scans the whole zone.
 pub fn notes(zone: &Zone) -> Vec<Note> {
     let mut sets: Vec<RrSet> = zone.rrsets().collect();
     sets.sort_by_cached_key(|set| (set.owner.canonical_key(), set.rtype));
-    let mut notes: Vec<Note> = sets.iter().flat_map(|set| of_set(zone, set)).take(NOTES_MAX).collect();
+    let mut notes: Vec<Note> = sets.iter().flat_map(|set| set_notes(zone, set)).take(NOTES_MAX).collect();
     if sets.iter().any(|set| set.rtype == rtype::NS && set.owner != *zone.name()) {
-        let room = NOTES_MAX - notes.len();
-        notes.extend(hidden(zone, &sets).into_iter().take(room));
+        let remaining = NOTES_MAX - notes.len();
+        notes.extend(occluded_notes(zone, &sets).into_iter().take(remaining));
     }
     notes
 }
 
-/// What is odd in some record sets of `zone`, by owner and type. Costs as much as they are.
+/// Returns the warnings for the record sets with the given owners and types. The cost is proportional to
+/// those sets.
 pub fn notes_on<'a>(zone: &Zone, sets: impl IntoIterator<Item = (&'a Name, u16)>) -> Vec<Note> {
     let sets: Vec<RrSet> = sets.into_iter().filter_map(|(owner, rtype)| zone.rrset(owner, rtype)).collect();
-    let mut notes: Vec<Note> = sets.iter().flat_map(|set| of_set(zone, set)).take(NOTES_MAX).collect();
-    // An address below a delegation may be that of a name server; only a look at all of them would tell.
-    let others = sets.into_iter().filter(|set| !matches!(set.rtype, rtype::A | rtype::AAAA));
-    notes.extend(hidden(zone, &others.collect::<Vec<_>>()));
+    let mut notes: Vec<Note> = sets.iter().flat_map(|set| set_notes(zone, set)).take(NOTES_MAX).collect();
+    // Skip address records: one below a delegation may be glue, and ruling that out needs a scan of all NS
+    // sets.
+    let non_address_sets = sets.into_iter().filter(|set| !matches!(set.rtype, rtype::A | rtype::AAAA));
+    notes.extend(occluded_notes(zone, &non_address_sets.collect::<Vec<_>>()));
     notes
 }
 
-fn of_set(zone: &Zone, set: &RrSet) -> Vec<Note> {
-    let mut notes = doubled(zone, set);
-    // Nobody wants an address for a name that is a mistake.
+fn set_notes(zone: &Zone, set: &RrSet) -> Vec<Note> {
+    let mut notes = doubled_suffix_notes(zone, set);
+    // If a name is mistyped, further warnings about its target would only mislead.
     if notes.is_empty() {
-        notes.extend(targets(set).into_iter().filter_map(|target| of_target(zone, set, target)));
-        notes.extend(dangling(zone, set));
+        notes.extend(targets(set).into_iter().filter_map(|target| target_note(zone, set, target)));
+        notes.extend(dangling_note(zone, set));
     }
     if matches!(set.rtype, rtype::TXT | rtype::SPF) {
         notes.extend(texts::notes(set));
@@ -255,8 +263,9 @@ fn of_set(zone: &Zone, set: &RrSet) -> Vec<Note> {
     notes
 }
 
-fn of_target(zone: &Zone, set: &RrSet, target: Name) -> Option<Note> {
-    let (owner, rtype) = (set.owner.clone(), type_name(set.rtype));
+fn target_note(zone: &Zone, set: &RrSet, target: Name) -> Option<Note> {
+    let owner = set.owner.clone();
+    let rtype = type_name(set.rtype);
     if !target.is_within(zone.name()) || set.rtype == rtype::NAPTR {
         return None;
     }
@@ -264,53 +273,56 @@ fn of_target(zone: &Zone, set: &RrSet, target: Name) -> Option<Note> {
     if zone.rrset(&target, rtype::CNAME).is_some() {
         return (!is_service).then_some(Note::Alias { owner, rtype, target });
     }
-    let is_ours = cut_above(zone, &target).is_none_or(|cut| cut == set.owner);
+    let is_in_scope = cut_above(zone, &target).is_none_or(|cut| cut == set.owner);
     let needs_address = set.rtype != rtype::NS || set.owner == *zone.name() || target.is_within(&set.owner);
-    let is_missing = is_ours && needs_address && !has_address(zone, &target);
-    // A service may go on to another one.
-    let goes_on = is_service && zone.rrset(&target, set.rtype).is_some();
-    if !is_missing || goes_on {
+    let is_missing = is_in_scope && needs_address && !has_address(zone, &target);
+    // An SVCB or HTTPS target may have another such record instead of an address.
+    let chains_to_service = is_service && zone.rrset(&target, set.rtype).is_some();
+    if !is_missing || chains_to_service {
         return None;
     }
-    Some(Note::NoAddress { owner, rtype, meant: whole_reading(zone, &target), host: target })
+    Some(Note::NoAddress { owner, rtype, meant: absolute_suggestion(zone, &target), host: target })
 }
 
-/// An alias, a pointer or a redirection to a name that the zone would have to have, and has not.
-fn dangling(zone: &Zone, set: &RrSet) -> Option<Note> {
+/// Warns about a CNAME, PTR or DNAME whose target belongs to this zone but does not exist.
+fn dangling_note(zone: &Zone, set: &RrSet) -> Option<Note> {
     if !matches!(set.rtype, rtype::CNAME | rtype::PTR | rtype::DNAME) {
         return None;
     }
     let targets = set.data.iter().filter_map(|data| Name::from_wire(data).ok());
     let is_redirected = |name: &Name| {
-        ancestors(zone, name).any(|above| zone.node(above.as_wire()).is_some_and(Node::is_dname))
+        ancestors(zone, name).any(|ancestor| zone.node(ancestor.as_wire()).is_some_and(Node::is_dname))
     };
-    let mut ours =
+    let mut in_zone_targets =
         targets.filter(|target| target.is_within(zone.name()) && cut_above(zone, target).is_none());
-    let target = ours.find(|target| answering(zone, target).is_none() && !is_redirected(target))?;
-    let (owner, rtype) = (set.owner.clone(), type_name(set.rtype));
-    Some(Note::Dangling { owner, rtype, meant: whole_reading(zone, &target), target })
+    let target =
+        in_zone_targets.find(|target| answering_node(zone, target).is_none() && !is_redirected(target))?;
+    let owner = set.owner.clone();
+    let rtype = type_name(set.rtype);
+    Some(Note::Dangling { owner, rtype, meant: absolute_suggestion(zone, &target), target })
 }
 
-/// Names of which the zone's own is there twice at the end.
-fn doubled(zone: &Zone, set: &RrSet) -> Vec<Note> {
-    let own = zone.name().as_wire();
-    let labels = own.split_last().map(|(_, labels)| labels).unwrap_or_default();
+/// Warns about names that end with the zone name twice.
+fn doubled_suffix_notes(zone: &Zone, set: &RrSet) -> Vec<Note> {
+    let zone_wire = zone.name().as_wire();
+    let labels = zone_wire.split_last().map(|(_, labels)| labels).unwrap_or_default();
     let is_doubled = |name: &Name| {
-        // Most names are too short, which is all that is looked at.
-        let twice = || Name::from_wire(&[labels, own].concat()).is_ok_and(|twice| name.is_within(&twice));
-        !labels.is_empty() && name.as_wire().len() >= labels.len() + own.len() && twice()
+        // The cheap length check comes first and rules out most names.
+        let twice =
+            || Name::from_wire(&[labels, zone_wire].concat()).is_ok_and(|twice| name.is_within(&twice));
+        !labels.is_empty() && name.as_wire().len() >= labels.len() + zone_wire.len() && twice()
     };
     let in_data = if has_names(set.rtype) { &set.data[..] } else { &[] };
-    let all = in_data.iter().flat_map(|data| names(set.rtype, data)).chain([set.owner.clone()]);
+    let candidates = in_data.iter().flat_map(|data| names(set.rtype, data)).chain([set.owner.clone()]);
     let note = |name: Name| {
-        let meant = without_zone(zone, &name)?;
-        Some(Note::Doubled { owner: set.owner.clone(), rtype: type_name(set.rtype), name, meant })
+        let suggestion = without_zone(zone, &name)?;
+        Some(Note::Doubled { owner: set.owner.clone(), rtype: type_name(set.rtype), name, meant: suggestion })
     };
-    all.filter(is_doubled).filter_map(note).collect()
+    candidates.filter(is_doubled).filter_map(note).collect()
 }
 
-/// Names below a delegation that are no glue of any.
-fn hidden(zone: &Zone, sets: &[RrSet]) -> Vec<Note> {
+/// Warns about records that a delegation occludes and that are not glue.
+fn occluded_notes(zone: &Zone, sets: &[RrSet]) -> Vec<Note> {
     let servers: HashSet<Name> = sets.iter().filter(|set| set.rtype == rtype::NS).flat_map(targets).collect();
     let mut notes: Vec<Note> = Vec::new();
     for set in sets {
@@ -318,8 +330,8 @@ fn hidden(zone: &Zone, sets: &[RrSet]) -> Vec<Note> {
         let is_glue = matches!(set.rtype, rtype::A | rtype::AAAA) && servers.contains(&set.owner);
         let is_cut =
             set.owner == cut && matches!(set.rtype, rtype::NS | rtype::DS | rtype::RRSIG | rtype::NSEC);
-        let is_told = matches!(notes.last(), Some(Note::Hidden { owner, .. }) if *owner == set.owner);
-        if !is_glue && !is_cut && !is_told {
+        let is_reported = matches!(notes.last(), Some(Note::Hidden { owner, .. }) if *owner == set.owner);
+        if !is_glue && !is_cut && !is_reported {
             notes.push(Note::Hidden { owner: set.owner.clone(), cut });
         }
     }

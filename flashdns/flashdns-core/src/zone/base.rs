@@ -1,45 +1,44 @@
-//! The bulk of a zone: all its nodes in one block of memory, found by one probe of an open-addressing table.
+//! The bulk of a zone: all nodes in one arena, indexed by an open-addressing hash table.
 //!
-//! It is built once and never changes. The table is at most half full, so a probe ends after a few slots; it is
-//! bounded by the table all the same.
+//! A base is immutable. The table is at most half full, so a probe usually ends after a few slots, and it
+//! never visits a slot twice.
 
 use crate::zone::node::Node;
 
-/// Nodes begin at multiples of this, so that a place of 32 bits reaches 32 GiB.
+/// Node alignment. Locations are in units of this, so 32 bits address 32 GiB.
 const ALIGN: usize = 8;
-/// Octets of a line of the processor's cache.
-const LINE: usize = 64;
-/// Slots that are looked at for a likely place: nearly always enough, and in one line of the cache or two.
-const LIKELY_STEPS: usize = 4;
+const CACHE_LINE_BYTES: usize = 64;
+/// Number of slots probed when prefetching. This is nearly always enough, and spans at most two cache lines.
+const PREFETCH_PROBES: usize = 4;
 const EMPTY: u32 = u32::MAX;
 
 #[derive(Debug, Clone, Copy)]
 struct Slot {
     hash: u32,
-    place: u32,
+    location: u32,
 }
 
-/// The table and the nodes.
+/// A hash table and the arena of nodes that it indexes.
 #[derive(Debug)]
 pub(crate) struct Base {
     slots: Box<[Slot]>,
     arena: Box<[u8]>,
-    places: Box<[u32]>,
+    locations: Box<[u32]>,
 }
 
 impl Base {
-    /// A base of encoded nodes, each with the hash of its name; `None` if they take more than 32 GiB.
+    /// Builds a base from name hashes and encoded nodes. Returns `None` if the nodes exceed 32 GiB.
     pub(crate) fn build<'a>(nodes: impl Iterator<Item = (u32, &'a [u8])>) -> Option<Base> {
         let mut arena = Vec::new();
-        let mut filled = Vec::new();
+        let mut occupied = Vec::new();
         for (hash, record) in nodes {
-            let place = u32::try_from(arena.len() / ALIGN).ok().filter(|&place| place != EMPTY)?;
-            filled.push(Slot { hash, place });
+            let location = u32::try_from(arena.len() / ALIGN).ok().filter(|&location| location != EMPTY)?;
+            occupied.push(Slot { hash, location });
             arena.extend_from_slice(record);
             arena.resize(arena.len().next_multiple_of(ALIGN), 0);
         }
-        let places = filled.iter().map(|slot| slot.place).collect();
-        Some(Base { slots: table(&filled), arena: arena.into(), places })
+        let locations = occupied.iter().map(|slot| slot.location).collect();
+        Some(Base { slots: build_table(&occupied), arena: arena.into(), locations })
     }
 
     /// The node with this hash that `matches`.
@@ -48,11 +47,11 @@ impl Base {
         let first = hash as usize;
         for step in 0..=mask {
             let slot = self.slots.get((first + step) & mask)?;
-            if slot.place == EMPTY {
+            if slot.location == EMPTY {
                 return None;
             }
             if slot.hash == hash
-                && let Some(node) = self.node(slot.place)
+                && let Some(node) = self.node(slot.location)
                 && matches(node)
             {
                 return Some(node);
@@ -61,41 +60,40 @@ impl Base {
         None
     }
 
-    /// The place of the first node with this hash; not whether it is the one that is looked for.
-    pub(crate) fn likely_place(&self, hash: u32) -> Option<u32> {
+    /// Returns the location of the first node with this hash, without comparing names.
+    pub(crate) fn likely_location(&self, hash: u32) -> Option<u32> {
         let mask = self.slots.len() - 1;
-        let slots = (0..LIKELY_STEPS).map_while(|step| self.slots.get((hash as usize + step) & mask));
-        let mut filled = slots.take_while(|slot| slot.place != EMPTY);
-        filled.find(|slot| slot.hash == hash).map(|slot| slot.place)
+        let slots = (0..PREFETCH_PROBES).map_while(|step| self.slots.get((hash as usize + step) & mask));
+        let mut occupied = slots.take_while(|slot| slot.location != EMPTY);
+        occupied.find(|slot| slot.hash == hash).map(|slot| slot.location)
     }
 
-    /// Reads from the first cache lines of the node at `place`.
-    pub(crate) fn touch(&self, place: u32, lines: usize) -> u8 {
-        let at = place as usize * ALIGN;
-        let octet = |at: usize| self.arena.get(at).copied().unwrap_or(0);
-        (0..lines).fold(0, |sum, line| sum ^ octet(at + line * LINE))
+    /// Reads from the first cache lines of the node at `location`.
+    pub(crate) fn touch(&self, location: u32, lines: usize) -> u8 {
+        let offset = location as usize * ALIGN;
+        let octet = |offset: usize| self.arena.get(offset).copied().unwrap_or(0);
+        (0..lines).fold(0, |sum, line| sum ^ octet(offset + line * CACHE_LINE_BYTES))
     }
 
-    fn node(&self, place: u32) -> Option<Node<'_>> {
-        Node::at(&self.arena, place as usize * ALIGN)
+    fn node(&self, location: u32) -> Option<Node<'_>> {
+        Node::from_arena(&self.arena, location as usize * ALIGN)
     }
 
-    /// All nodes.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = Node<'_>> {
-        self.places.iter().filter_map(|&place| self.node(place))
+        self.locations.iter().filter_map(|&location| self.node(location))
     }
 }
 
-fn table(filled: &[Slot]) -> Box<[Slot]> {
-    let size = (filled.len() * 2).next_power_of_two().max(2);
-    let mut slots = vec![Slot { hash: 0, place: EMPTY }; size].into_boxed_slice();
-    for slot in filled {
-        let mut at = slot.hash as usize & (size - 1);
-        // Half of the slots stay empty.
-        while slots[at].place != EMPTY {
-            at = (at + 1) & (size - 1);
+fn build_table(occupied: &[Slot]) -> Box<[Slot]> {
+    let size = (occupied.len() * 2).next_power_of_two().max(2);
+    let mut slots = vec![Slot { hash: 0, location: EMPTY }; size].into_boxed_slice();
+    for slot in occupied {
+        let mut index = slot.hash as usize & (size - 1);
+        // This terminates because at least half of the slots stay empty.
+        while slots[index].location != EMPTY {
+            index = (index + 1) & (size - 1);
         }
-        slots[at] = *slot;
+        slots[index] = *slot;
     }
     slots
 }

@@ -1,85 +1,84 @@
-//! A record set as it goes onto the wire: built once, copied into every answer.
+//! A record set precompiled to wire format: built once and copied into every reply.
 //!
-//! The bytes are complete records whose owner is a pointer to the question. Names in the data are compressed at
-//! build time, against the owner's ancestors and against earlier names of the same set; where such a pointer
-//! goes in a message is only known when the set is copied, so each is listed as a [`Fixup`]. Only names that
-//! match byte for byte are compressed, so that the case of the data survives.
+//! The bytes are complete records whose owner is a compression pointer to the question. Names in the RDATA
+//! are compressed at build time, against the owner's ancestors and earlier names of the same set. The values
+//! of these pointers depend on the reply, so each is listed as a [`Fixup`] and patched during the copy. Only
+//! byte-for-byte matches are compressed, which preserves case.
 //!
-//! Encoded: length of the records `u32`, records `u16`, fixups `u16`, the records, the fixups (6 octets each:
-//! place `u16`, kind `u16`, target `u16`); integers little-endian.
+//! Encoding, with little-endian integers: byte length of the records (`u32`), record count (`u16`), fixup
+//! count (`u16`), the records, and the fixups (offset, kind and target, a `u16` each).
 
 use crate::{
     RrSet, ZoneError,
     labels::POINTER_END,
     name::split_first,
-    rdata::{self, Shape},
+    rdata::{self, RdataLayout},
     rtype,
 };
 
-/// Owner, type, class, TTL and data length before the data of each record.
+/// Size of the owner pointer, type, class, TTL and RDLENGTH that precede each record's RDATA.
 pub(crate) const RECORD_HEAD: usize = 12;
-/// Where the data length is in a record.
-const DATA_LENGTH: usize = 10;
-/// What an owner is until it is known: a pointer to the question's name.
-pub(crate) const TO_QUESTION: [u8; 2] = [0xc0, 12];
+/// Offset of RDLENGTH in a record.
+const RDLENGTH_OFFSET: usize = 10;
+/// The placeholder owner: a compression pointer to the query name.
+pub(crate) const QNAME_POINTER: [u8; 2] = [0xc0, 12];
 
-const HEAD: usize = 8;
-const FIXUP: usize = 6;
+const HEADER_BYTES: usize = 8;
+const FIXUP_BYTES: usize = 6;
 
-/// Octets of a set's records: what fits a message with a question, a header and an OPT record.
+/// Maximum size of a set's records. They must fit in a message with a header, a question and an OPT record.
 pub(crate) const RECORDS_BYTES_MAX: usize = 65_535 - 12 - 259 - 11;
-/// Names beyond this place of a set are not pointed at: a pointer reaches the first 16 KiB of a message only, and
-/// a chain of aliases may come before the set.
-const INSIDE_MAX: usize = 4096;
-/// Suffixes of earlier names that are tried.
-const EARLIER_MAX: usize = 32;
+/// Names beyond this offset in a set are not compression targets. A pointer reaches only the first 16 KiB of
+/// a message, and a CNAME chain may precede the set.
+const TARGET_OFFSET_MAX: usize = 4096;
+/// Maximum number of earlier name suffixes kept as compression targets.
+const EARLIER_SUFFIXES_MAX: usize = 32;
 
-const _: () = assert!(INSIDE_MAX < POINTER_END / 2, "room for the chain before the set");
+const _: () = assert!(TARGET_OFFSET_MAX < POINTER_END / 2, "must leave space for a preceding CNAME chain");
 
-/// Where a pointer in the data goes.
+/// The target of a compression pointer in RDATA.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     /// The owner's ancestor at this depth.
     Owner(u16),
-    /// This place of the same set.
+    /// This offset within the same set.
     Inside(u16),
 }
 
 /// A pointer that is written when the set is copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fixup {
-    pub(crate) at: u16,
+    pub(crate) offset: u16,
     pub(crate) target: Target,
 }
 
-/// A built record set.
+/// A compiled record set.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Blob<'a> {
-    /// The records.
+    /// The records in wire format.
     pub(crate) records: &'a [u8],
-    /// How many.
+    /// The number of records.
     pub(crate) count: u16,
     fixups: &'a [u8],
 }
 
 impl<'a> Blob<'a> {
-    /// The set that `encoded` begins with.
+    /// Decodes the set at the start of `encoded`.
     pub(crate) fn read(encoded: &'a [u8]) -> Option<Blob<'a>> {
-        let (head, rest) = encoded.split_first_chunk::<HEAD>()?;
+        let (head, rest) = encoded.split_first_chunk::<HEADER_BYTES>()?;
         let [a, b, c, d, count @ .., e, f] = *head;
         let (records, rest) = rest.split_at_checked(u32::from_le_bytes([a, b, c, d]) as usize)?;
-        let fixups = rest.get(..usize::from(u16::from_le_bytes([e, f])) * FIXUP)?;
+        let fixups = rest.get(..usize::from(u16::from_le_bytes([e, f])) * FIXUP_BYTES)?;
         Some(Blob { records, count: u16::from_le_bytes(count), fixups })
     }
 
-    /// Octets that the set takes encoded.
     pub(crate) fn encoded_length(&self) -> usize {
-        HEAD + self.records.len() + self.fixups.len()
+        HEADER_BYTES + self.records.len() + self.fixups.len()
     }
 
-    /// The pointers in the data, by place.
+    /// The compression pointers in the RDATA, sorted by offset.
     pub(crate) fn fixups(&self) -> impl Iterator<Item = Fixup> + 'a {
-        self.fixups.chunks_exact(FIXUP).filter_map(Fixup::read)
+        self.fixups.chunks_exact(FIXUP_BYTES).filter_map(Fixup::read)
     }
 
     /// Time to live of the set.
@@ -87,22 +86,23 @@ impl<'a> Blob<'a> {
         self.records.get(6..10).and_then(|ttl| ttl.first_chunk()).map_or(0, |ttl| u32::from_be_bytes(*ttl))
     }
 
-    /// Where each record's data is.
-    pub(crate) fn data(&self) -> DataRanges<'a> {
-        DataRanges { records: self.records, at: 0 }
+    /// The start and end offsets of each record's RDATA.
+    pub(crate) fn data_ranges(&self) -> DataRanges<'a> {
+        DataRanges { records: self.records, offset: 0 }
     }
 
     /// Each record, with its placeholder owner.
-    pub(crate) fn each(self) -> impl Iterator<Item = &'a [u8]> {
-        self.data().filter_map(move |(from, to)| self.records.get(from - RECORD_HEAD..to))
+    pub(crate) fn iter_records(self) -> impl Iterator<Item = &'a [u8]> {
+        self.data_ranges().filter_map(move |(start, end)| self.records.get(start - RECORD_HEAD..end))
     }
 
-    fn fixup_at(&self, at: usize) -> Option<Target> {
-        let (mut low, mut high) = (0, self.fixups.len() / FIXUP);
+    fn fixup_at(&self, offset: usize) -> Option<Target> {
+        let mut low = 0;
+        let mut high = self.fixups.len() / FIXUP_BYTES;
         while low < high {
             let middle = low.midpoint(high);
-            let fixup = self.fixups.get(middle * FIXUP..).and_then(Fixup::read)?;
-            match usize::from(fixup.at).cmp(&at) {
+            let fixup = self.fixups.get(middle * FIXUP_BYTES..).and_then(Fixup::read)?;
+            match usize::from(fixup.offset).cmp(&offset) {
                 std::cmp::Ordering::Equal => return Some(fixup.target),
                 std::cmp::Ordering::Less => low = middle + 1,
                 std::cmp::Ordering::Greater => high = middle,
@@ -111,46 +111,48 @@ impl<'a> Blob<'a> {
         None
     }
 
-    /// The data of each record, uncompressed; `owner` in wire form and in the case that it was built with.
+    /// Decompresses the RDATA of each record. `owner` is in wire format, with the same case as when the set
+    /// was encoded.
     pub(crate) fn unpack(&self, rtype: u16, owner: &[u8]) -> Vec<Box<[u8]>> {
-        let shape = Shape::of(rtype).filter(|shape| shape.compress);
-        let unpack = |(from, to): (usize, usize)| match shape {
-            Some(shape) => self.expand(shape, from, to, owner),
-            None => self.records.get(from..to).unwrap_or_default().into(),
+        let layout = RdataLayout::for_type(rtype).filter(|layout| layout.compress);
+        let unpack = |(start, end): (usize, usize)| match layout {
+            Some(layout) => self.expand(layout, start, end, owner),
+            None => self.records.get(start..end).unwrap_or_default().into(),
         };
-        self.data().map(unpack).collect()
+        self.data_ranges().map(unpack).collect()
     }
 
-    fn expand(&self, shape: Shape, from: usize, to: usize, owner: &[u8]) -> Box<[u8]> {
-        let mut data = self.records.get(from..from + shape.head).unwrap_or_default().to_vec();
-        let mut at = from + shape.head;
-        for _ in 0..shape.names {
-            at = self.expand_name(at, owner, &mut data);
+    fn expand(&self, layout: RdataLayout, start: usize, end: usize, owner: &[u8]) -> Box<[u8]> {
+        let mut data = self.records.get(start..start + layout.head).unwrap_or_default().to_vec();
+        let mut offset = start + layout.head;
+        for _ in 0..layout.names {
+            offset = self.expand_name(offset, owner, &mut data);
         }
-        data.extend_from_slice(self.records.get(at..to).unwrap_or_default());
+        data.extend_from_slice(self.records.get(offset..end).unwrap_or_default());
         data.into()
     }
 
-    /// Appends the name at `from` and returns where it ends.
-    fn expand_name(&self, from: usize, owner: &[u8], data: &mut Vec<u8>) -> usize {
-        let (mut at, mut end) = (from, None);
+    /// Appends the decompressed name at `start` and returns its end offset.
+    fn expand_name(&self, start: usize, owner: &[u8], data: &mut Vec<u8>) -> usize {
+        let mut offset = start;
+        let mut end = None;
         loop {
-            match self.fixup_at(at) {
+            match self.fixup_at(offset) {
                 Some(Target::Owner(depth)) => {
                     data.extend_from_slice(ancestor(owner, usize::from(depth)));
-                    return end.unwrap_or(at + 2);
+                    return end.unwrap_or(offset + 2);
                 }
-                // Targets lie before the pointers to them, so this ends.
-                Some(Target::Inside(to)) => {
-                    end = end.or(Some(at + 2));
-                    at = usize::from(to);
+                // Pointers only point backwards, so the loop terminates.
+                Some(Target::Inside(target)) => {
+                    end = end.or(Some(offset + 2));
+                    offset = usize::from(target);
                 }
                 None => {
-                    let length = self.records.get(at).map_or(0, |length| usize::from(*length));
-                    data.extend_from_slice(self.records.get(at..=at + length).unwrap_or(&[0]));
-                    at += 1 + length;
+                    let length = self.records.get(offset).map_or(0, |length| usize::from(*length));
+                    data.extend_from_slice(self.records.get(offset..=offset + length).unwrap_or(&[0]));
+                    offset += 1 + length;
                     if length == 0 {
-                        return end.unwrap_or(at);
+                        return end.unwrap_or(offset);
                     }
                 }
             }
@@ -162,38 +164,39 @@ impl Fixup {
     const INSIDE: u16 = u16::MAX;
 
     fn read(bytes: &[u8]) -> Option<Fixup> {
-        let [a, b, c, d, e, f] = *bytes.first_chunk::<FIXUP>()?;
-        let (kind, inside) = (u16::from_le_bytes([c, d]), u16::from_le_bytes([e, f]));
-        let target = if kind == Fixup::INSIDE { Target::Inside(inside) } else { Target::Owner(kind) };
-        Some(Fixup { at: u16::from_le_bytes([a, b]), target })
+        let [a, b, c, d, e, f] = *bytes.first_chunk::<FIXUP_BYTES>()?;
+        let kind = u16::from_le_bytes([c, d]);
+        let target_offset = u16::from_le_bytes([e, f]);
+        let target = if kind == Fixup::INSIDE { Target::Inside(target_offset) } else { Target::Owner(kind) };
+        Some(Fixup { offset: u16::from_le_bytes([a, b]), target })
     }
 
-    fn write(self, to: &mut Vec<u8>) {
-        let (kind, inside) = match self.target {
+    fn write(self, out: &mut Vec<u8>) {
+        let (kind, target_offset) = match self.target {
             Target::Owner(depth) => (depth, 0),
-            Target::Inside(at) => (Fixup::INSIDE, at),
+            Target::Inside(offset) => (Fixup::INSIDE, offset),
         };
-        for number in [self.at, kind, inside] {
-            to.extend_from_slice(&number.to_le_bytes());
+        for number in [self.offset, kind, target_offset] {
+            out.extend_from_slice(&number.to_le_bytes());
         }
     }
 }
 
-/// Iterator over where the data of each record begins and ends.
+/// Iterator over the start and end offsets of each record's RDATA.
 #[derive(Debug, Clone)]
 pub(crate) struct DataRanges<'a> {
     records: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl Iterator for DataRanges<'_> {
     type Item = (usize, usize);
 
     fn next(&mut self) -> Option<(usize, usize)> {
-        let length = self.records.get(self.at + DATA_LENGTH..)?.first_chunk::<2>()?;
-        let from = self.at + RECORD_HEAD;
-        self.at = from + usize::from(u16::from_be_bytes(*length));
-        Some((from, self.at))
+        let length = self.records.get(self.offset + RDLENGTH_OFFSET..)?.first_chunk::<2>()?;
+        let start = self.offset + RECORD_HEAD;
+        self.offset = start + usize::from(u16::from_be_bytes(*length));
+        Some((start, self.offset))
     }
 }
 
@@ -208,13 +211,13 @@ fn ancestor(name: &[u8], depth: usize) -> &[u8] {
     rest
 }
 
-/// Builds the records of `set` for a node called `owner`, which is the set's owner but for case.
+/// Encodes `set` for the node named `owner`, which may differ from the set's owner only in case.
 pub(crate) fn encode(set: &RrSet, owner: &[u8], ttl: u32) -> Result<Vec<u8>, ZoneError> {
     let mut builder =
         Builder { records: Vec::new(), fixups: Vec::new(), owner: Vec::new(), earlier: Vec::new() };
-    builder.know_owner(owner);
+    builder.set_owner(owner);
     for data in &set.data {
-        builder.record(set, ttl, data)?;
+        builder.push_record(set, ttl, data)?;
     }
     builder.finish(set)
 }
@@ -224,63 +227,65 @@ struct Builder<'a> {
     fixups: Vec<Fixup>,
     /// The owner's ancestors by depth, from 1.
     owner: Vec<&'a [u8]>,
-    /// Suffixes of earlier names with their place.
+    /// Suffixes of earlier names, with their offsets.
     earlier: Vec<(&'a [u8], u16)>,
 }
 
 impl<'a> Builder<'a> {
-    fn know_owner(&mut self, owner: &'a [u8]) {
-        // A wildcard is never itself in a message; its parent is.
-        let from = if owner.starts_with(b"\x01*") { &owner[2..] } else { owner };
-        self.owner = suffixes(from).collect();
+    fn set_owner(&mut self, owner: &'a [u8]) {
+        // A wildcard answer contains the wildcard's parent but not the `*` label, so compress only against
+        // the parent.
+        let name = if owner.starts_with(b"\x01*") { &owner[2..] } else { owner };
+        self.owner = suffixes(name).collect();
         self.owner.reverse();
     }
 
-    fn record(&mut self, set: &RrSet, ttl: u32, data: &'a [u8]) -> Result<(), ZoneError> {
+    fn push_record(&mut self, set: &RrSet, ttl: u32, data: &'a [u8]) -> Result<(), ZoneError> {
         if !rdata::is_well_formed(set.rtype, data) {
             return Err(ZoneError::Malformed { owner: set.owner.clone(), rtype: set.rtype });
         }
-        self.records.extend_from_slice(&TO_QUESTION);
+        self.records.extend_from_slice(&QNAME_POINTER);
         for number in [set.rtype, rtype::CLASS_IN] {
             self.records.extend_from_slice(&number.to_be_bytes());
         }
         self.records.extend_from_slice(&ttl.to_be_bytes());
         self.records.extend_from_slice(&[0, 0]);
-        let from = self.records.len();
-        self.data(set.rtype, data);
+        let start = self.records.len();
+        self.push_rdata(set.rtype, data);
         let too_large = |_| ZoneError::TooLarge { owner: set.owner.clone(), rtype: set.rtype };
-        let length = u16::try_from(self.records.len() - from).map_err(too_large)?;
-        self.records[from - 2..from].copy_from_slice(&length.to_be_bytes());
+        let length = u16::try_from(self.records.len() - start).map_err(too_large)?;
+        self.records[start - 2..start].copy_from_slice(&length.to_be_bytes());
         if self.records.len() > RECORDS_BYTES_MAX {
             return Err(ZoneError::TooLarge { owner: set.owner.clone(), rtype: set.rtype });
         }
         Ok(())
     }
 
-    fn data(&mut self, rtype: u16, data: &'a [u8]) {
-        let Some(shape) = Shape::of(rtype).filter(|shape| shape.compress) else {
+    fn push_rdata(&mut self, rtype: u16, data: &'a [u8]) {
+        let Some(layout) = RdataLayout::for_type(rtype).filter(|layout| layout.compress) else {
             self.records.extend_from_slice(data);
             return;
         };
-        let (head, mut rest) = data.split_at_checked(shape.head).unwrap_or_default();
+        let (head, mut rest) = data.split_at_checked(layout.head).unwrap_or_default();
         self.records.extend_from_slice(head);
-        for _ in 0..shape.names {
-            rest = self.name(rest);
+        for _ in 0..layout.names {
+            rest = self.push_name(rest);
         }
         self.records.extend_from_slice(rest);
     }
 
-    /// Appends the name that `data` begins with, compressed, and returns what comes after it.
-    fn name(&mut self, data: &'a [u8]) -> &'a [u8] {
+    /// Compresses and appends the name at the start of `data`, and returns the remaining bytes.
+    fn push_name(&mut self, data: &'a [u8]) -> &'a [u8] {
         let length = crate::name::wire_length(data).unwrap_or(0);
         let (name, after) = data.split_at(length);
         for suffix in suffixes(name) {
-            if let (Some(target), Ok(at)) = (self.known(suffix), u16::try_from(self.records.len())) {
-                self.fixups.push(Fixup { at, target });
+            if let (Some(target), Ok(offset)) = (self.find_target(suffix), u16::try_from(self.records.len()))
+            {
+                self.fixups.push(Fixup { offset, target });
                 self.records.extend_from_slice(&[0xc0, 0]);
                 return after;
             }
-            self.note(suffix);
+            self.remember_suffix(suffix);
             let label = split_first(suffix).map_or(0, |(label, _)| label.len());
             self.records.extend_from_slice(&suffix[..=label]);
         }
@@ -288,27 +293,28 @@ impl<'a> Builder<'a> {
         after
     }
 
-    fn known(&self, suffix: &[u8]) -> Option<Target> {
+    fn find_target(&self, suffix: &[u8]) -> Option<Target> {
         let depth = suffixes(suffix).count();
         if self.owner.get(depth - 1).is_some_and(|owner| *owner == suffix) {
             return u16::try_from(depth).ok().map(Target::Owner);
         }
-        self.earlier.iter().find(|(earlier, _)| *earlier == suffix).map(|(_, at)| Target::Inside(*at))
+        self.earlier.iter().find(|(earlier, _)| *earlier == suffix).map(|(_, offset)| Target::Inside(*offset))
     }
 
-    fn note(&mut self, suffix: &'a [u8]) {
-        let at = self.records.len();
-        if self.earlier.len() < EARLIER_MAX
-            && at < INSIDE_MAX
-            && let Ok(at) = u16::try_from(at)
+    fn remember_suffix(&mut self, suffix: &'a [u8]) {
+        let offset = self.records.len();
+        if self.earlier.len() < EARLIER_SUFFIXES_MAX
+            && offset < TARGET_OFFSET_MAX
+            && let Ok(offset) = u16::try_from(offset)
         {
-            self.earlier.push((suffix, at));
+            self.earlier.push((suffix, offset));
         }
     }
 
     fn finish(self, set: &RrSet) -> Result<Vec<u8>, ZoneError> {
         let too_large = |_| ZoneError::TooLarge { owner: set.owner.clone(), rtype: set.rtype };
-        let mut encoded = Vec::with_capacity(HEAD + self.records.len() + self.fixups.len() * FIXUP);
+        let mut encoded =
+            Vec::with_capacity(HEADER_BYTES + self.records.len() + self.fixups.len() * FIXUP_BYTES);
         let length = u32::try_from(self.records.len()).map_err(too_large)?;
         encoded.extend_from_slice(&length.to_le_bytes());
         for number in [set.data.len(), self.fixups.len()] {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Overlaid, Zone, node::Node};
+use super::{OverlayEntry, Zone, node::Node};
 use crate::Name;
 
 impl Zone {
@@ -14,8 +14,14 @@ impl Zone {
     /// The names whose nodes differ. If the versions share their base, only the overlays are compared.
     pub fn changed_names(&self, other: &Zone) -> BTreeSet<Name> {
         let candidates: Box<dyn Iterator<Item = Node<'_>>> = if self.shares_base(other) {
-            let (ours, theirs) = (&self.overlay, &other.overlay);
-            Box::new(ours.unshared(theirs).chain(theirs.unshared(ours)).map(Overlaid::node))
+            let own_overlay = &self.overlay;
+            let other_overlay = &other.overlay;
+            Box::new(
+                own_overlay
+                    .unshared(other_overlay)
+                    .chain(other_overlay.unshared(own_overlay))
+                    .map(OverlayEntry::node),
+            )
         } else {
             Box::new(self.nodes().chain(other.nodes()))
         };

@@ -1,8 +1,8 @@
-//! Turns changes of record sets into changes of nodes.
+//! Turns record set changes into node changes.
 //!
-//! A name exists because it has record sets or because a name below it exists. So a name that comes or goes
-//! changes its parent's count of children, and may make the parent come or go in turn; the apex always exists.
-//! Compiling a zone is the same as changing an empty one, which is why there is one code for both.
+//! A name exists if it has record sets or descendants; the apex always exists. Creating or removing a name
+//! therefore changes its parent's child count, and may create or remove the parent in turn. Compiling a zone
+//! uses the same code, as an edit of an empty zone.
 
 use foldhash::quality::RandomState;
 use hashbrown::HashMap;
@@ -13,33 +13,33 @@ use crate::{
     rtype,
     zone::{
         blob,
-        node::{Content, Node},
+        node::{Node, NodeContent},
     },
 };
 
-/// A touched name.
+/// A node that the edit touches.
 #[derive(Debug)]
 struct PendingNode {
-    content: Content,
+    content: NodeContent,
     existed: bool,
 }
 
-/// Changes under way.
+/// An in-progress edit of a zone.
 #[derive(Debug)]
 pub(crate) struct Edit<'a> {
     apex: &'a Name,
-    /// What is changed; `None`: an empty zone.
+    /// The zone being edited, or `None` to start from an empty zone.
     zone: Option<&'a Zone>,
-    /// By name in lower case.
+    /// Keyed by lowercase name.
     pending_nodes: HashMap<Box<[u8]>, PendingNode, RandomState>,
-    /// Sets that came less those that went.
+    /// The net change in the number of record sets.
     pub(crate) sets_added: isize,
 }
 
 /// A node that changed.
 #[derive(Debug)]
-pub(crate) struct Edited {
-    /// In lower case.
+pub(crate) struct EditedNode {
+    /// The lowercase name in wire format.
     pub(crate) name: Box<[u8]>,
     pub(crate) record: Vec<u8>,
 }
@@ -51,7 +51,7 @@ impl<'a> Edit<'a> {
         edit
     }
 
-    /// Makes a change; a set of the same owner and type is replaced.
+    /// Applies a change. A put replaces any set with the same owner and type.
     pub(crate) fn apply(&mut self, change: &Change) -> Result<(), ZoneError> {
         match change {
             Change::Put(set) => self.put(set).map(|_replaced| ()),
@@ -59,7 +59,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Adds a set that must not be there yet.
+    /// Adds a set, and fails if it already exists.
     pub(crate) fn add(&mut self, set: &RrSet) -> Result<(), ZoneError> {
         if self.put(set)? {
             return Err(ZoneError::Duplicate { owner: set.owner.clone(), rtype: set.rtype });
@@ -71,18 +71,18 @@ impl<'a> Edit<'a> {
     fn put(&mut self, set: &RrSet) -> Result<bool, ZoneError> {
         self.check(set)?;
         let content = &mut self.pending_node(set.owner.as_wire()).content;
-        // The name's case can change as long as nothing else was built with it.
+        // The name's case may change only if no other set was compressed against it.
         if content.sets.iter().all(|(rtype, _)| *rtype == set.rtype) {
             content.name = set.owner.as_wire().into();
         }
         let encoded = blob::encode(set, &content.name, set.ttl)?;
         let replaced = match content.sets.binary_search_by_key(&set.rtype, |(rtype, _)| *rtype) {
-            Ok(at) => {
-                content.sets[at].1 = encoded;
+            Ok(index) => {
+                content.sets[index].1 = encoded;
                 true
             }
-            Err(at) => {
-                content.sets.insert(at, (set.rtype, encoded));
+            Err(index) => {
+                content.sets.insert(index, (set.rtype, encoded));
                 self.sets_added += 1;
                 false
             }
@@ -91,7 +91,8 @@ impl<'a> Edit<'a> {
     }
 
     fn check(&self, set: &RrSet) -> Result<(), ZoneError> {
-        let (owner, rtype) = (set.owner.clone(), set.rtype);
+        let owner = set.owner.clone();
+        let rtype = set.rtype;
         if !set.owner.is_within(self.apex) {
             return Err(ZoneError::OutOfZone { owner, zone: self.apex.clone() });
         }
@@ -112,34 +113,37 @@ impl<'a> Edit<'a> {
             return Err(ZoneError::OutOfZone { owner: owner.clone(), zone: self.apex.clone() });
         }
         let content = &mut self.pending_node(owner.as_wire()).content;
-        if let Ok(at) = content.sets.binary_search_by_key(&rtype, |(rtype, _)| *rtype) {
-            content.sets.remove(at);
+        if let Ok(index) = content.sets.binary_search_by_key(&rtype, |(rtype, _)| *rtype) {
+            content.sets.remove(index);
             self.sets_added -= 1;
         }
         Ok(())
     }
 
-    /// The pending node of a name, as the zone has it if it was not touched yet.
+    /// Returns the pending node for `name`, copying it from the zone on first use.
     fn pending_node(&mut self, name: &[u8]) -> &mut PendingNode {
         let zone = self.zone;
         self.pending_nodes.entry(name.to_ascii_lowercase().into()).or_insert_with(|| {
-            let found = zone.and_then(|zone| zone.node(name));
-            let fresh = || Content { name: name.into(), ..Content::default() };
-            PendingNode { content: found.map_or_else(fresh, Content::of), existed: found.is_some() }
+            let existing = zone.and_then(|zone| zone.node(name));
+            let empty_content = || NodeContent { name: name.into(), ..NodeContent::default() };
+            PendingNode {
+                content: existing.map_or_else(empty_content, NodeContent::from_node),
+                existed: existing.is_some(),
+            }
         })
     }
 
-    /// Settles which names exist and encodes every touched one, the deepest first.
-    pub(crate) fn finish(mut self) -> Result<Vec<Edited>, ZoneError> {
+    /// Determines which names exist and encodes every touched node, deepest first.
+    pub(crate) fn finish(mut self) -> Result<Vec<EditedNode>, ZoneError> {
         let mut edited = Vec::with_capacity(self.pending_nodes.len());
         let mut levels: Vec<Vec<Box<[u8]>>> = vec![Vec::new(); LABELS_MAX + 1];
         for name in self.pending_nodes.keys() {
             levels[depth(name)].push(name.clone());
         }
-        for at in (0..=LABELS_MAX).rev() {
-            for name in std::mem::take(&mut levels[at]) {
-                if let Some(parent) = self.settle(&name) {
-                    levels[at - 1].push(parent);
+        for level in (0..=LABELS_MAX).rev() {
+            for name in std::mem::take(&mut levels[level]) {
+                if let Some(parent) = self.update_parent(&name) {
+                    levels[level - 1].push(parent);
                 }
                 edited.push(self.encode(name)?);
             }
@@ -147,34 +151,35 @@ impl<'a> Edit<'a> {
         Ok(edited)
     }
 
-    /// Tells the parent if the name came or went; returns the parent if it was not touched before.
-    fn settle(&mut self, name: &[u8]) -> Option<Box<[u8]>> {
-        let apex = name.len() == self.apex.as_wire().len();
+    /// Updates the parent if `name` was created or removed. Returns the parent's name if the edit had not
+    /// touched it before.
+    fn update_parent(&mut self, name: &[u8]) -> Option<Box<[u8]>> {
+        let is_apex = name.len() == self.apex.as_wire().len();
         let pending_node = self.pending_nodes.get(name)?;
         let exists = pending_node.content.exists();
-        if apex || exists == pending_node.existed {
+        if is_apex || exists == pending_node.existed {
             return None;
         }
-        let own = pending_node.content.name.clone();
-        let (label, parent) = split_first(&own)?;
-        let fresh = !self.pending_nodes.contains_key(&*parent.to_ascii_lowercase());
+        let original_name = pending_node.content.name.clone();
+        let (label, parent) = split_first(&original_name)?;
+        let is_newly_touched = !self.pending_nodes.contains_key(&*parent.to_ascii_lowercase());
         let content = &mut self.pending_node(parent).content;
         content.children = if exists { content.children + 1 } else { content.children.saturating_sub(1) };
         if label == b"*" {
             content.wildcard = exists;
         }
-        fresh.then(|| parent.to_ascii_lowercase().into())
+        is_newly_touched.then(|| parent.to_ascii_lowercase().into())
     }
 
-    fn encode(&mut self, name: Box<[u8]>) -> Result<Edited, ZoneError> {
-        let apex = name.len() == self.apex.as_wire().len();
+    fn encode(&mut self, name: Box<[u8]>) -> Result<EditedNode, ZoneError> {
+        let is_apex = name.len() == self.apex.as_wire().len();
         let content =
             self.pending_nodes.remove(&name).map(|pending_node| pending_node.content).unwrap_or_default();
         let too_large = || ZoneError::NameTooLarge {
             owner: Name::from_wire(&name).unwrap_or_else(|_malformed| self.apex.clone()),
         };
-        let record = content.encode(apex).ok_or_else(too_large)?;
-        Ok(Edited { name, record })
+        let record = content.encode(is_apex).ok_or_else(too_large)?;
+        Ok(EditedNode { name, record })
     }
 }
 
@@ -182,8 +187,8 @@ fn depth(name: &[u8]) -> usize {
     std::iter::successors(Some(name), |rest| split_first(rest).map(|(_, rest)| rest)).count() - 1
 }
 
-impl Edited {
+impl EditedNode {
     pub(crate) fn node(&self) -> Node<'_> {
-        Node::whole(&self.record)
+        Node::from_bytes(&self.record)
     }
 }

@@ -1,7 +1,8 @@
-//! The owners of a zone's NSEC records in canonical order (RFC 4034 §6.1), to find the record that covers a name.
+//! The owners of a zone's NSEC records in canonical order (RFC 4034 §6.1), to find the record that covers a
+//! name.
 //!
-//! It is a two-level copy-on-write B-tree. Each entry has the first eight bytes of its key inline, so most comparisons
-//! follow no pointer. The apex is always the first entry.
+//! It is a two-level copy-on-write B-tree. Each entry has the first eight bytes of its key inline, so most
+//! comparisons follow no pointer. The apex is always the first entry.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -31,11 +32,11 @@ impl SortKey {
     }
 
     /// The key of the ancestor of `name` at `depth`.
-    pub(crate) fn of(zone: &Zone, name: &Labels, depth: usize) -> SortKey {
+    pub(crate) fn from_ancestor(zone: &Zone, name: &Labels, depth: usize) -> SortKey {
         SortKey::new((zone.depth + 1..=depth).filter_map(|depth| Some(split_first(name.suffix(depth))?.0)))
     }
 
-    /// Becomes the key of a child.
+    /// Extends the key to that of the child `label`.
     pub(crate) fn push_label(&mut self, label: &[u8]) {
         for &byte in label {
             // 0 ends a label, so 0 and 1 are escaped.
@@ -74,7 +75,7 @@ struct Entry {
 #[derive(Debug)]
 struct Owner {
     key: Box<[u8]>,
-    /// Lower case.
+    /// The lowercase owner name.
     name: Name,
     hash: u32,
 }
@@ -82,7 +83,7 @@ struct Owner {
 impl Entry {
     fn new(name: &Name, key: &SortKey) -> Entry {
         let name = name.to_lowercase();
-        let owner = Owner { key: key.as_slice().into(), hash: Seed::get().name(name.as_wire()), name };
+        let owner = Owner { key: key.as_slice().into(), hash: Seed::get().hash_name(name.as_wire()), name };
         Entry { prefix: key.prefix(), owner: Arc::new(owner) }
     }
 
@@ -124,7 +125,8 @@ impl NsecIndex {
     /// Leaf and offset of the last entry that `is_before`.
     fn position(&self, is_before: impl Fn(&Entry) -> bool) -> Option<(usize, usize)> {
         let leaf = self.leaves.partition_point(|leaf| is_before(&leaf.first)).checked_sub(1)?;
-        Some((leaf, self.leaves.get(leaf)?.entries.partition_point(is_before).checked_sub(1)?))
+        let offset = self.leaves.get(leaf)?.entries.partition_point(is_before).checked_sub(1)?;
+        Some((leaf, offset))
     }
 
     fn get(&self, (leaf, offset): (usize, usize)) -> Option<&Owner> {
@@ -134,7 +136,8 @@ impl NsecIndex {
     /// The owner before `name`; `None` for the apex.
     pub(crate) fn predecessor(&self, name: &Name) -> Option<&Name> {
         let key = self.key(name);
-        Some(&self.get(self.position(|entry| entry.compare(&key).is_lt())?)?.name)
+        let position = self.position(|entry| entry.compare(&key).is_lt())?;
+        Some(&self.get(position)?.name)
     }
 
     /// The owner after `name`, wrapping around; `None` if `name` is not in the index.
@@ -142,7 +145,9 @@ impl NsecIndex {
         let key = self.key(name);
         let (leaf, offset) = self.position(|entry| entry.compare(&key).is_le())?;
         self.get((leaf, offset)).filter(|owner| owner.name == *name)?;
-        [(leaf, offset + 1), (leaf + 1, 0), (0, 0)].into_iter().find_map(|at| Some(&self.get(at)?.name))
+        [(leaf, offset + 1), (leaf + 1, 0), (0, 0)]
+            .into_iter()
+            .find_map(|position| Some(&self.get(position)?.name))
     }
 
     /// Adds or removes an owner, and returns whether that changed the index.
@@ -181,7 +186,8 @@ impl Zone {
     /// The node whose NSEC record matches or covers a name.
     pub(crate) fn covering(&self, key: &SortKey) -> Option<Node<'_>> {
         let index = self.nsec_index.as_ref()?;
-        let owner = index.get(index.position(|entry| entry.compare(key).is_le())?)?;
-        self.find_by(owner.hash, |node| node.is_called(owner.name.as_wire()))
+        let position = index.position(|entry| entry.compare(key).is_le())?;
+        let owner = index.get(position)?;
+        self.find_by(owner.hash, |node| node.has_name(owner.name.as_wire()))
     }
 }

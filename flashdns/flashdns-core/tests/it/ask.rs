@@ -1,4 +1,4 @@
-//! Asks zones that are given as text, and shows replies as text.
+//! Helpers that build zones from text, query them and render the replies as text.
 
 use std::sync::Arc;
 
@@ -11,20 +11,20 @@ use domain::{
 };
 use flashdns_core::{Catalog, Name, Transport, Zone, answer, present};
 
-/// What every zone of these tests begins with. Negative answers live for 60 seconds.
-pub(crate) const HEAD: &str = "$TTL 300\n@ 3600 SOA ns host 1 2 3 4 60\n@ NS ns\nns A 192.0.2.53\n";
+/// The start of every test zone. Its negative TTL is 60 seconds.
+pub(crate) const ZONE_HEADER: &str = "$TTL 300\n@ 3600 SOA ns host 1 2 3 4 60\n@ NS ns\nns A 192.0.2.53\n";
 
-/// The negative answer's SOA in zone `example.`, as [`show`] shows it.
+/// The SOA of a negative response from `example.`, as rendered by [`render`].
 pub(crate) const SOA: &str = "aut example. 60 SOA ns.example. host.example. 1 2 3 4 60";
 
-/// The zone called `name` with [`HEAD`] and `text`.
+/// Compiles the zone `name` from [`ZONE_HEADER`] followed by `text`.
 pub(crate) fn zone(name: &str, text: &str) -> Zone {
     let name: Name = name.parse().unwrap();
-    let file = present::parse_file(format!("{HEAD}{text}"), &name).unwrap();
+    let file = present::parse_file(format!("{ZONE_HEADER}{text}"), &name).unwrap();
     Zone::compile(name, file.sets).unwrap()
 }
 
-/// Several zones by name.
+/// Builds a catalog from pairs of zone name and zone text.
 pub(crate) fn catalog(zones: &[(&str, &str)]) -> Catalog {
     zones.iter().map(|(name, text)| Arc::new(zone(name, text))).collect()
 }
@@ -40,7 +40,7 @@ pub(crate) fn query(question: &str) -> Vec<u8> {
     packet
 }
 
-/// The same query with EDNS.
+/// Appends an OPT record to a query.
 pub(crate) fn with_edns(mut query: Vec<u8>, payload: u16, version: u8) -> Vec<u8> {
     query[11] += 1;
     query.extend_from_slice(&[0, 0, 41]);
@@ -57,8 +57,8 @@ pub(crate) fn reply(catalog: &Catalog, packet: &[u8], transport: Transport) -> O
     Some(out)
 }
 
-/// A reply as lines: response code and flags, then the records of each section, OPT left out.
-pub(crate) fn show(reply: &[u8]) -> String {
+/// Renders a reply as lines: the response code and flags, then the records of each section except OPT.
+pub(crate) fn render(reply: &[u8]) -> String {
     let message = Message::from_octets(reply).unwrap();
     let header = message.header();
     let mut lines = vec![format!("{}", header.rcode())];
@@ -70,7 +70,8 @@ pub(crate) fn show(reply: &[u8]) -> String {
         for record in section {
             let record = record.unwrap().to_any_record::<AllRecordData<_, ParsedName<_>>>().unwrap();
             if record.rtype() != Rtype::OPT {
-                let (owner, ttl) = (record.owner(), record.ttl().as_secs());
+                let owner = record.owner();
+                let ttl = record.ttl().as_secs();
                 let data = record.data().display_zonefile(DisplayKind::Simple);
                 lines.push(format!("{name} {owner}. {ttl} {} {data}", record.rtype()));
             }
@@ -79,13 +80,13 @@ pub(crate) fn show(reply: &[u8]) -> String {
     lines.join("\n")
 }
 
-/// Asks over TCP, so that nothing is cut, and compares the reply line by line.
+/// Queries over TCP, to avoid truncation, and compares the reply line by line.
 pub(crate) fn check_all(zones: &[(&str, &str)], question: &str, expected: &[&str]) {
     let reply = reply(&catalog(zones), &query(question), Transport::Tcp).unwrap();
-    assert_eq!(show(&reply), expected.join("\n"), "{question}");
+    assert_eq!(render(&reply), expected.join("\n"), "{question}");
 }
 
-/// As [`check_all`], for one zone called `example.`.
+/// Like [`check_all`], with the single zone `example.`.
 pub(crate) fn check(text: &str, question: &str, expected: &[&str]) {
     check_all(&[("example", text)], question, expected);
 }

@@ -1,9 +1,9 @@
-//! Aliases and redirections: CNAME (RFC 1034 §3.6.2) and DNAME (RFC 6672).
+//! CNAME (RFC 1034 §3.6.2) and DNAME (RFC 6672) chains.
 
 use crate::ask::{SOA, check, check_all};
 
 #[test]
-fn alias_is_followed_inside_the_zone() {
+fn cname_is_followed_within_zone() {
     let text = "a CNAME b\nb CNAME c\nc A 192.0.2.1\n";
     let expected = [
         "NOERROR aa",
@@ -15,32 +15,32 @@ fn alias_is_followed_inside_the_zone() {
 }
 
 #[test]
-fn alias_itself_can_be_asked_for() {
+fn cname_and_any_queries_do_not_follow_cname() {
     check("a CNAME b\n", "a.example CNAME", &["NOERROR aa", "ans a.example. 300 CNAME b.example."]);
     check("a CNAME b\n", "a.example ANY", &["NOERROR aa", "ans a.example. 300 CNAME b.example."]);
 }
 
 #[test]
-fn what_the_chain_ends_in_decides_the_response_code() {
+fn end_of_chain_determines_rcode() {
     let text = "a CNAME no\nb CNAME www\nwww A 192.0.2.1\n";
     check(text, "a.example A", &["NXDOMAIN aa", "ans a.example. 300 CNAME no.example.", SOA]);
     check(text, "b.example TXT", &["NOERROR aa", "ans b.example. 300 CNAME www.example.", SOA]);
 }
 
 #[test]
-fn alias_out_of_everything_that_is_served_ends_there() {
+fn chain_stops_outside_served_zones() {
     check("a CNAME b.org.\n", "a.example A", &["NOERROR aa", "ans a.example. 300 CNAME b.org."]);
 }
 
 #[test]
-fn alias_is_followed_into_other_zones_that_are_served() {
+fn cname_is_followed_into_other_served_zones() {
     let zones = [("example", "a CNAME b.org.\n"), ("org", "b A 192.0.2.1\n")];
     let expected = ["NOERROR aa", "ans a.example. 300 CNAME b.org.", "ans b.org. 300 A 192.0.2.1"];
     check_all(&zones, "a.example A", &expected);
 }
 
 #[test]
-fn alias_into_a_delegation_ends_in_a_referral() {
+fn cname_into_delegation_returns_referral() {
     let text = "a CNAME b.sub\nsub NS ns.sub\nns.sub A 192.0.2.1\n";
     let expected = [
         "NOERROR aa",
@@ -52,7 +52,7 @@ fn alias_into_a_delegation_ends_in_a_referral() {
 }
 
 #[test]
-fn loop_of_aliases_ends() {
+fn cname_loop_terminates() {
     let expected =
         ["NOERROR aa", "ans a.example. 300 CNAME b.example.", "ans b.example. 300 CNAME a.example."];
     check("a CNAME b\nb CNAME a\n", "a.example A", &expected);
@@ -71,7 +71,7 @@ fn chain_has_at_most_sixteen_links() {
 const DNAME: &str = "d DNAME t\nx.t A 192.0.2.1\n";
 
 #[test]
-fn dname_redirects_what_is_below_it() {
+fn dname_redirects_descendants() {
     let expected = [
         "NOERROR aa",
         "ans d.example. 300 DNAME t.example.",
@@ -89,7 +89,7 @@ fn dname_does_not_redirect_its_own_name() {
 }
 
 #[test]
-fn dname_redirects_to_names_that_may_be_missing() {
+fn dname_to_missing_name_returns_nxdomain() {
     let expected = [
         "NXDOMAIN aa",
         "ans d.example. 300 DNAME t.example.",
@@ -100,14 +100,14 @@ fn dname_redirects_to_names_that_may_be_missing() {
 }
 
 #[test]
-fn synthesized_alias_is_the_answer_when_the_alias_is_asked_for() {
+fn cname_query_below_dname_returns_synthesized_cname() {
     let expected =
         ["NOERROR aa", "ans d.example. 300 DNAME t.example.", "ans x.d.example. 300 CNAME x.t.example."];
     check(DNAME, "x.d.example CNAME", &expected);
 }
 
 #[test]
-fn dname_hides_what_is_below_it() {
+fn dname_occludes_descendants() {
     let text = "d DNAME t\nx.d A 192.0.2.9\nx.t A 192.0.2.1\n";
     let expected = [
         "NOERROR aa",
@@ -119,7 +119,7 @@ fn dname_hides_what_is_below_it() {
 }
 
 #[test]
-fn dname_at_the_apex_leaves_the_apex_alone() {
+fn apex_dname_does_not_redirect_apex() {
     let zones = [("example", "@ DNAME org.\n@ TXT here\n")];
     check_all(&zones, "example TXT", &["NOERROR aa", "ans example. 300 TXT \"here\""]);
     let expected = ["NOERROR aa", "ans example. 300 DNAME org.", "ans a.example. 300 CNAME a.org."];
@@ -127,7 +127,7 @@ fn dname_at_the_apex_leaves_the_apex_alone() {
 }
 
 #[test]
-fn redirection_to_a_name_that_is_too_long_is_told_so() {
+fn overlong_dname_result_returns_yxdomain() {
     let long = ["a".repeat(60), "b".repeat(60), "c".repeat(60)].join(".");
     let target = ["t".repeat(60), "u".repeat(20)].join(".");
     let dname = format!("ans d.example. 300 DNAME {target}.");
@@ -135,7 +135,7 @@ fn redirection_to_a_name_that_is_too_long_is_told_so() {
 }
 
 #[test]
-fn redirection_to_a_name_of_just_the_greatest_length_works() {
+fn dname_result_of_255_octets_is_accepted() {
     // 3 × 62 octets of labels, and 61 + 7 + 1 of the target: 255.
     let long = ["a".repeat(61), "b".repeat(61), "c".repeat(61)].join(".");
     let target = ["t".repeat(60), "u".repeat(6)].join(".");
@@ -148,20 +148,20 @@ fn redirection_to_a_name_of_just_the_greatest_length_works() {
 }
 
 #[test]
-fn redirection_onto_itself_ends() {
+fn dname_loop_terminates() {
     let zones = [("example", "d DNAME d.d\n")];
     let reply = crate::ask::reply(
         &crate::ask::catalog(&zones),
         &crate::ask::query("x.d.example A"),
         flashdns_core::Transport::Tcp,
     );
-    let shown = crate::ask::show(&reply.unwrap());
-    assert_eq!(shown.matches("CNAME").count(), 16, "{shown}");
-    assert_eq!(shown.matches("DNAME").count(), 1, "{shown}");
+    let rendered = crate::ask::render(&reply.unwrap());
+    assert_eq!(rendered.matches("CNAME").count(), 16, "{rendered}");
+    assert_eq!(rendered.matches("DNAME").count(), 1, "{rendered}");
 }
 
 #[test]
-fn each_of_several_redirections_is_in_the_answer_once() {
+fn each_dname_appears_once_in_answer() {
     let text = "d DNAME e\ne DNAME f\nx.f CNAME y.d\ny.f A 192.0.2.1\n";
     let expected = [
         "NOERROR aa",

@@ -1,4 +1,4 @@
-//! Zone files as other name servers, providers and editors write them, and what is told of each.
+//! Importing zone files written by other name servers, providers and editors, and the resulting warnings.
 
 use flashdns_core::{
     Name,
@@ -23,7 +23,7 @@ fn lines(file: impl AsRef<[u8]>) -> String {
 }
 
 #[test]
-fn times_have_units_wherever_there_is_one() {
+fn durations_accept_units() {
     let text = "$TTL 1h30m\n@ SOA ns h 1 1D 2H 4W 1H\na A 192.0.2.1\nb 2m A 192.0.2.2\n";
     let expected = "example.org. 5400 IN SOA ns.example.org. h.example.org. 1 86400 7200 2419200 3600\n\
                     a.example.org. 5400 IN A 192.0.2.1\nb.example.org. 120 IN A 192.0.2.2\n";
@@ -31,8 +31,8 @@ fn times_have_units_wherever_there_is_one() {
 }
 
 #[test]
-fn origin_stands_for_itself_in_every_type() {
-    // An escaped one elsewhere makes no difference.
+fn at_sign_means_origin_in_every_type() {
+    // An escaped `@` elsewhere in the file has no effect.
     let text = "; ask info\\@example.org\n$TTL 60\nq TXT \"\\@ \\064\"\na CNAME @\nb HTTPS 1 @ alpn=h2\nc RP @ @\n\
                 d NAPTR 1 1 \"\" \"\" \"\" @\ne SRV 0 0 1 @\n";
     let lines = lines(text);
@@ -48,7 +48,7 @@ fn origin_stands_for_itself_in_every_type() {
 }
 
 #[test]
-fn ttl_that_is_not_there_is_that_of_bind() {
+fn missing_ttl_defaults_as_in_bind() {
     let ttls = |text: &str| {
         lines(text)
             .lines()
@@ -56,17 +56,18 @@ fn ttl_that_is_not_there_is_that_of_bind() {
             .collect::<Vec<_>>()
             .join(" ")
     };
-    // As Windows writes: the last number of the SOA is everybody's.
+    // As in Windows exports: the SOA minimum is the default TTL.
     assert_eq!(ttls("@ SOA a b 1 2 3 4 86400\na 60 A 192.0.2.1\nb A 192.0.2.2\n"), "86400 60 86400");
-    // RFC 1035: the last one that was said.
+    // RFC 1035: the last explicit TTL applies.
     assert_eq!(ttls("@ 900 SOA a b 1 2 3 4 5\na 60 A 192.0.2.1\nb A 192.0.2.2\n"), "900 60 60");
     assert_eq!(ttls("$TTL 0\na A 192.0.2.1\nb 60 A 192.0.2.2\nc A 192.0.2.3\n"), "0 60 0");
     assert_eq!(ttls("a A 192.0.2.1\n"), "3600");
 }
 
 #[test]
-fn strings_are_octets_and_long_ones_are_cut() {
-    let (long, full) = ("x".repeat(300), "x".repeat(255));
+fn strings_are_octets_and_long_ones_are_split() {
+    let long = "x".repeat(300);
+    let full = "x".repeat(255);
     let text = format!("a 1 TXT \"{long}\"\nb 1 TXT ( \"v=DKIM1; \"\"p=AA\" )\n");
     let expected = format!(
         "a.example.org. 1 IN TXT \"{full}\" \"{}\"\nb.example.org. 1 IN TXT \"v=DKIM1; \" \"p=AA\"\n",
@@ -78,7 +79,7 @@ fn strings_are_octets_and_long_ones_are_cut() {
 }
 
 #[test]
-fn record_of_another_zone_is_left_out_and_told() {
+fn out_of_zone_record_is_skipped_with_note() {
     let (lines, notes) = read("ns.other.example. 1 A 192.0.2.1\n 1 AAAA ::1\na 1 A 192.0.2.2\n");
     assert_eq!(lines, "a.example.org. 1 IN A 192.0.2.2\n");
     assert!(
@@ -90,7 +91,7 @@ fn record_of_another_zone_is_left_out_and_told() {
 }
 
 #[test]
-fn export_of_cloudflare_is_read_as_it_is_meant() {
+fn cloudflare_dialect_is_applied() {
     let text = ";; Domain:     example.org.\n;; SOA Record\nexample.org\t3600\tIN\tSOA\ta.ns.example. dns.ns.example. 1 2 3 4 5\n\
                 \n;; A Records\nexample.org.\t1\tIN\tA\t192.0.2.10 ; cf_tags=cf-proxied:true\nb.example.org. 2 IN A 192.0.2.1\n";
     let (lines, notes) = read(text);
@@ -103,11 +104,11 @@ fn export_of_cloudflare_is_read_as_it_is_meant() {
         notes.contains("line 3: example.org. has no final dot") && notes.contains("affected records: 1"),
         "{notes}"
     );
-    assert!(self::lines("a 1 A 192.0.2.1\n").contains(" 1 IN A"), "elsewhere 1 is 1");
+    assert!(self::lines("a 1 A 192.0.2.1\n").contains(" 1 IN A"), "TTL 1 is literal in other dialects");
 }
 
 #[test]
-fn hosts_in_exports_of_godaddy_are_whole() {
+fn godaddy_host_names_are_absolute() {
     let text = "; Domain: example.org\n; Exported (y-m-d hh:mm:ss): 2016-04-04 07:25:42\nEXAMPLE.ORG. 1 SOA ns1.host.example\thelp.host.example (\n\
                 1 2 3 4 5 )\n@ 1 MX 5 MX.HOST.EXAMPLE\nwww 1 CNAME @\nftp 1 CNAME www\nx.y 1 CNAME z.host.example.\n";
     let (lines, notes) = read(text);
@@ -128,21 +129,21 @@ fn hosts_in_exports_of_godaddy_are_whole() {
 }
 
 #[test]
-fn files_of_windows_are_read() {
+fn windows_export_is_parsed() {
     let (lines, notes) = read("pc [AGE:3633973] 1200 A 192.0.2.77\n@ 0 WINS L2 C900 ( 192.0.2.1 )\n");
     assert_eq!(lines, "pc.example.org. 1200 IN A 192.0.2.77\n");
     assert!(notes.starts_with("line 2: a WINS record was skipped"), "{notes}");
 }
 
 #[test]
-fn names_that_providers_write_in_their_own_way_are_told() {
+fn provider_specific_owner_syntax_gets_notes() {
     let (lines, notes) = read("_sip._tls.@ 1 SRV 1 1 443 sip.example.net.\n\\052 1 A 192.0.2.1\n");
     assert!(lines.contains("_sip._tls.\\@.example.org.") && lines.contains("4.example.org."), "{lines}");
     assert!(notes.contains("line 1:") && notes.contains("line 2:"), "{notes}");
 }
 
 #[test]
-fn records_are_generated_as_bind_does_it() {
+fn generate_directive_matches_bind() {
     let text = "$TTL 60\n$GENERATE 10-12/2 host-${0,3} A 192.0.2.$\n$GENERATE 1-1 $ 30 IN CNAME $.0/25.2.0.192.in-addr.arpa.\n";
     let expected = "1.example.org. 30 IN CNAME 1.0/25.2.0.192.in-addr.arpa.\n\
                     host-010.example.org. 60 IN A 192.0.2.10\nhost-012.example.org. 60 IN A 192.0.2.12\n";
@@ -150,15 +151,15 @@ fn records_are_generated_as_bind_does_it() {
 }
 
 #[test]
-fn other_formats_are_named_and_names_may_begin_like_them() {
-    let told = |file: &str| present::parse_file(file, &apex()).unwrap_err().to_string();
-    assert!(told("\n{ \"ResourceRecordSets\": [] }").contains("is JSON"));
-    assert!(told("<!DOCTYPE html>\n<html>").contains("is a web page"));
+fn json_and_html_are_detected_only_on_parse_failure() {
+    let error_message = |file: &str| present::parse_file(file, &apex()).unwrap_err().to_string();
+    assert!(error_message("\n{ \"ResourceRecordSets\": [] }").contains("is JSON"));
+    assert!(error_message("<!DOCTYPE html>\n<html>").contains("is a web page"));
     assert_eq!(lines("{a 60 A 192.0.2.1\n"), "{a.example.org. 60 IN A 192.0.2.1\n");
 }
 
 #[test]
-fn included_files_are_those_that_came_along() {
+fn include_reads_supplied_files() {
     let included = Included::from([
         ("hosts".to_owned(), b"$ORIGIN x\na A 192.0.2.1\n$INCLUDE more\n".to_vec()),
         ("more".to_owned(), b"b A 192.0.2.2\n".to_vec()),

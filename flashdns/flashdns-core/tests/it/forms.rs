@@ -1,5 +1,5 @@
-//! The presentation forms of all types: octets of every shape become text and are read back, by us, from files, and by the
-//! reader of the first release, which follows the same store during an upgrade.
+//! Round trips of arbitrary RDATA of every type through text, zone files and the first release's parser,
+//! which reads the same store during an upgrade.
 
 use domain::{
     base::{
@@ -14,7 +14,7 @@ use domain::{
 use flashdns_core::{Name, RrSet, present};
 use proptest::prelude::*;
 
-/// What the data of a type is made of, written down once more.
+/// An RDATA field, defined independently of the crate's own table.
 #[derive(Debug, Clone, Copy)]
 enum Part {
     Octets(usize),
@@ -22,7 +22,7 @@ enum Part {
     Text,
     Texts,
     Tag,
-    /// At least as many.
+    /// The remaining octets, with this minimum length.
     Rest(usize),
     Types,
     Parameters,
@@ -104,7 +104,7 @@ fn octets(size: impl Into<prop::collection::SizeRange>) -> BoxedStrategy<Vec<u8>
     prop::collection::vec(any::<u8>(), size).boxed()
 }
 
-/// A string with its length.
+/// Prefixes a string with its length.
 fn string(octets: Vec<u8>) -> Vec<u8> {
     [vec![u8::try_from(octets.len()).unwrap()], octets].concat()
 }
@@ -122,33 +122,33 @@ fn part(part: Part) -> BoxedStrategy<Vec<u8>> {
         Text => text.boxed(),
         Texts => prop::collection::vec(text, 1..4).prop_map(|texts| texts.concat()).boxed(),
         Tag => "[a-z0-9]{1,9}".prop_map(|tag| string(tag.into_bytes())).boxed(),
-        Rest(least) => octets(least..40),
+        Rest(length_min) => octets(length_min..40),
         Types => prop::sample::select(vec![&b""[..], b"\0\x01\x40", b"\0\x06\x40\x01\0\0\0\x03\x01\x01\x40"])
             .prop_map(<[u8]>::to_vec)
             .boxed(),
         Parameters => prop::collection::btree_map(0..14_u16, octets(0..9), 0..4)
             .prop_map(|parameters| {
-                let one = |(key, value): (u16, Vec<u8>)| {
+                let encode_parameter = |(key, value): (u16, Vec<u8>)| {
                     let length = u16::try_from(value.len()).unwrap();
                     [&key.to_be_bytes()[..], &length.to_be_bytes(), &value].concat()
                 };
-                parameters.into_iter().flat_map(one).collect()
+                parameters.into_iter().flat_map(encode_parameter).collect()
             })
             .boxed(),
-        Choice(all) => prop::sample::select(all.to_vec()).prop_map(<[u8]>::to_vec).boxed(),
+        Choice(choices) => prop::sample::select(choices.to_vec()).prop_map(<[u8]>::to_vec).boxed(),
     }
 }
 
 /// Well-formed data of one of the types.
 fn data() -> impl Strategy<Value = (&'static str, Vec<u8>)> {
     prop::sample::select(FORMS).prop_flat_map(|(rtype, parts)| {
-        let parts: Vec<_> = parts.iter().map(|one| part(*one)).collect();
+        let parts: Vec<_> = parts.iter().map(|field| part(*field)).collect();
         (Just(rtype), parts.prop_map(|parts| parts.concat()))
     })
 }
 
-/// What the first release makes of a text that it finds in the store.
-fn first_release(rtype: &str, text: &str) -> Option<Vec<u8>> {
+/// Parses stored text as the first release does.
+fn parse_as_first_release(rtype: &str, text: &str) -> Option<Vec<u8>> {
     let mut file = Zonefile::from(format!(". 0 IN {rtype} {text}\n").as_str());
     file.set_origin(DomainName::root());
     let Ok(Some(Entry::Record(record))) = file.next_entry() else { return None };
@@ -157,20 +157,21 @@ fn first_release(rtype: &str, text: &str) -> Option<Vec<u8>> {
     Some(data)
 }
 
-/// What the first release wrote into the store for octets that it took: their text, or nothing where it had none.
-fn released_text(rtype: u16, data: &[u8]) -> Option<Option<String>> {
+/// Returns the text that the first release stored for `data`: `None` if it rejected the data, and
+/// `Some(None)` if it had no type-specific text for it.
+fn format_as_first_release(rtype: u16, data: &[u8]) -> Option<Option<String>> {
     let mut parser = Parser::from_ref(data);
     let parsed = ZoneRecordData::<&[u8], ParsedName<&[u8]>>::parse_rdata(Rtype::from_int(rtype), &mut parser)
         .ok()??;
-    let mut again = Vec::new();
-    parsed.compose_rdata(&mut again).unwrap();
-    let is_taken = parser.remaining() == 0 && again == data;
+    let mut reencoded = Vec::new();
+    parsed.compose_rdata(&mut reencoded).unwrap();
+    let is_accepted = parser.remaining() == 0 && reencoded == data;
     let text = || parsed.display_zonefile(DisplayKind::Simple).to_string();
     let has_text = !matches!(parsed, ZoneRecordData::Unknown(_));
-    is_taken.then(|| {
+    is_accepted.then(|| {
         has_text
             .then(text)
-            .filter(|text| first_release(&present::type_name(rtype), text).as_deref() == Some(data))
+            .filter(|text| parse_as_first_release(&present::type_name(rtype), text).as_deref() == Some(data))
     })
 }
 
@@ -178,7 +179,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn data_of_every_type_is_read_back_from_its_text((name, data) in data()) {
+    fn rdata_of_every_type_round_trips((name, data) in data()) {
         let rtype = present::parse_type(name).unwrap();
         prop_assert!(present::data_is_valid(rtype, &data), "{} {:?}", name, data);
         let text = present::data_text(rtype, &data);
@@ -195,7 +196,7 @@ proptest! {
     fn stored_data_is_read_by_the_first_release((name, data) in data()) {
         let rtype = present::parse_type(name).unwrap();
         let text = present::stored_text(rtype, &data);
-        let released = first_release(name, &text);
+        let released = parse_as_first_release(name, &text);
         prop_assert_eq!(released.as_deref(), Some(&data[..]), "{} {}", name, text);
         let read = present::parse_stored(rtype, &text);
         prop_assert_eq!(read.as_deref(), Ok(&data[..]), "{} {}", name, text);
@@ -206,15 +207,15 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whatever_the_first_release_stored_is_read(
+    fn data_stored_by_first_release_is_parsed(
         (name, data) in data(),
         cut in 0..40_usize,
         more in octets(0..4),
     ) {
         let rtype = present::parse_type(name).unwrap();
-        let kept = if cut < 30 { data.len() } else { data.len().saturating_sub(cut - 30) };
-        let data = [&data[..kept], &more].concat();
-        if let Some(text) = released_text(rtype, &data) {
+        let length = if cut < 30 { data.len() } else { data.len().saturating_sub(cut - 30) };
+        let data = [&data[..length], &more].concat();
+        if let Some(text) = format_as_first_release(rtype, &data) {
             prop_assert!(present::data_is_valid(rtype, &data), "{} {:?}", name, data);
             if let Some(text) = text {
                 let read = present::parse_stored(rtype, &text);
@@ -225,7 +226,7 @@ proptest! {
 }
 
 #[test]
-fn every_type_has_a_text_of_its_own() {
+fn rare_types_have_specific_presentation_format() {
     for (rtype, text) in [
         ("WKS", "192.0.2.1 6 25 53"),
         ("NSAP", "0x47000580"),
@@ -256,8 +257,8 @@ fn every_type_has_a_text_of_its_own() {
 }
 
 #[test]
-fn numbers_are_also_written_as_names() {
-    for (rtype, written, text) in [
+fn mnemonics_are_accepted_for_numbers() {
+    for (rtype, input, text) in [
         ("WKS", "192.0.2.1 tcp smtp domain", "192.0.2.1 6 25 53"),
         ("CERT", "PGP 0 RSASHA256 AwEAAQ==", "3 0 8 AwEAAQ=="),
         ("DS", "1 ECDSAP256SHA256 2 00 ff", "1 13 2 00FF"),
@@ -269,7 +270,7 @@ fn numbers_are_also_written_as_names() {
         ("LOC", "52 N 4 30 E 10", "52 0 0.000 N 4 30 0.000 E 10.00m 1m 10000m 10m"),
     ] {
         let number = present::parse_type(rtype).unwrap();
-        let data = present::parse_data(number, written, &Name::root()).unwrap();
+        let data = present::parse_data(number, input, &Name::root()).unwrap();
         assert_eq!(present::data_text(number, &data), text, "{rtype}");
     }
 }

@@ -1,5 +1,5 @@
-//! What FlashDNS answers, tested through the crate's public face: zones in as text, packets out, read by a codec
-//! that is not the one that wrote them.
+//! Integration tests of the public API. Zones are given as text, and replies are decoded with an independent
+//! DNS library.
 #![expect(
     clippy::unwrap_used,
     clippy::cast_possible_truncation,

@@ -1,4 +1,4 @@
-//! Malformed and random packets and texts, many of them. `FLASHDNS_SEED` chooses others.
+//! Randomized tests with malformed packets and zone files. Set `FLASHDNS_SEED` to vary the inputs.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -6,18 +6,18 @@ use flashdns_core::{Name, present};
 
 use crate::{
     ask::{query, with_edns},
-    survive::{Room, survives},
+    survive::{Harness, check_packet},
 };
 
-const RANDOM: u64 = 250_000;
-const MUTATED: u64 = 900_000;
-const FILES: u64 = 150_000;
+const RANDOM_PACKETS: u64 = 250_000;
+const MUTATED_PACKETS: u64 = 900_000;
+const RANDOM_FILES: u64 = 150_000;
 const SEED: u64 = 0x5eed_0d15;
 
-/// A small generator: it is reproducible for ever, and costs nothing beside what it tests.
-struct Dice(u64);
+/// A minimal random number generator: fast, and reproducible regardless of dependency versions.
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn next(&mut self) -> u64 {
         // SplitMix64 (Steele, Lea, Flood 2014).
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -40,18 +40,20 @@ fn seed() -> u64 {
     std::env::var("FLASHDNS_SEED").ok().map_or(SEED, |seed| seed.parse().unwrap())
 }
 
-fn on_all_cores(total: u64, run: impl Fn(&mut Dice, &mut Room, &mut Vec<u8>) + Sync) {
-    let (seed, next) = (seed(), AtomicU64::new(0));
+fn on_all_cores(total: u64, run: impl Fn(&mut Rng, &mut Harness, &mut Vec<u8>) + Sync) {
+    let seed = seed();
+    let next = AtomicU64::new(0);
     const CHUNK: u64 = 1000;
     let work = || {
-        let (mut room, mut packet) = (Room::new(), Vec::new());
+        let mut harness = Harness::new();
+        let mut packet = Vec::new();
         loop {
             let chunk = next.fetch_add(CHUNK, Ordering::Relaxed);
             if chunk >= total {
                 return;
             }
-            let mut dice = Dice(seed ^ chunk << 16);
-            (0..CHUNK).for_each(|_| run(&mut dice, &mut room, &mut packet));
+            let mut rng = Rng(seed ^ chunk << 16);
+            (0..CHUNK).for_each(|_| run(&mut rng, &mut harness, &mut packet));
         }
     };
     std::thread::scope(|scope| {
@@ -62,16 +64,16 @@ fn on_all_cores(total: u64, run: impl Fn(&mut Dice, &mut Room, &mut Vec<u8>) + S
 }
 
 #[test]
-fn random_packets_get_no_reply_or_a_sane_one() {
-    on_all_cores(RANDOM, |dice, room, packet| {
+fn random_packets_get_valid_reply_or_none() {
+    on_all_cores(RANDOM_PACKETS, |rng, harness, packet| {
         packet.clear();
-        let length = dice.below(80);
-        packet.extend((0..length).map(|_| dice.octet()));
-        survives(room, packet);
+        let length = rng.below(80);
+        packet.extend((0..length).map(|_| rng.octet()));
+        check_packet(harness, packet);
     });
 }
 
-fn valid() -> Vec<Vec<u8>> {
+fn valid_queries() -> Vec<Vec<u8>> {
     let names = [
         "example",
         "www.example",
@@ -100,46 +102,46 @@ fn valid() -> Vec<Vec<u8>> {
         .collect()
 }
 
-fn mutate(dice: &mut Dice, packet: &mut Vec<u8>) {
-    match dice.below(8) {
-        0 => packet.truncate(dice.below(packet.len() + 1)),
-        1 => packet.extend((0..dice.below(40)).map(|i| i as u8)),
+fn mutate(rng: &mut Rng, packet: &mut Vec<u8>) {
+    match rng.below(8) {
+        0 => packet.truncate(rng.below(packet.len() + 1)),
+        1 => packet.extend((0..rng.below(40)).map(|i| i as u8)),
         2 if packet.len() > 14 => {
-            // A pointer to anywhere near.
-            let at = dice.below(packet.len() - 1);
-            packet[at] = 0xc0;
-            packet[at + 1] = dice.octet() % 64;
+            // Insert a compression pointer to a random low offset.
+            let offset = rng.below(packet.len() - 1);
+            packet[offset] = 0xc0;
+            packet[offset + 1] = rng.octet() % 64;
         }
-        3 if packet.len() > 12 => packet[4 + dice.below(8)] = dice.octet() % 4,
-        4 if packet.len() > 3 => packet[2 + dice.below(2)] = dice.octet(),
+        3 if packet.len() > 12 => packet[4 + rng.below(8)] = rng.octet() % 4,
+        4 if packet.len() > 3 => packet[2 + rng.below(2)] = rng.octet(),
         5 => {
-            let tail = packet[dice.below(packet.len() + 1)..].to_vec();
+            let tail = packet[rng.below(packet.len() + 1)..].to_vec();
             packet.extend(tail);
         }
         _ if !packet.is_empty() => {
-            let at = dice.below(packet.len());
-            packet[at] = if dice.below(2) == 0 { dice.octet() } else { packet[at] ^ 1 << dice.below(8) };
+            let offset = rng.below(packet.len());
+            packet[offset] = if rng.below(2) == 0 { rng.octet() } else { packet[offset] ^ 1 << rng.below(8) };
         }
         _ => (),
     }
 }
 
 #[test]
-fn damaged_queries_get_no_reply_or_a_sane_one() {
-    let valid = valid();
-    on_all_cores(MUTATED, |dice, room, packet| {
+fn mutated_queries_get_valid_reply_or_none() {
+    let valid = valid_queries();
+    on_all_cores(MUTATED_PACKETS, |rng, harness, packet| {
         packet.clear();
-        packet.extend_from_slice(&valid[dice.below(valid.len())]);
-        for _ in 0..dice.below(4) {
-            mutate(dice, packet);
+        packet.extend_from_slice(&valid[rng.below(valid.len())]);
+        for _ in 0..rng.below(4) {
+            mutate(rng, packet);
         }
-        survives(room, packet);
+        check_packet(harness, packet);
     });
 }
 
 #[test]
-fn random_zone_files_are_read_or_refused() {
-    const WORDS: [&str; 36] = [
+fn random_zone_files_do_not_panic() {
+    const TOKENS: [&str; 36] = [
         " ",
         "\n",
         "\t",
@@ -178,20 +180,20 @@ fn random_zone_files_are_read_or_refused() {
         "key=\"v",
     ];
     let apex: Name = "example".parse().unwrap();
-    on_all_cores(FILES, |dice, _, packet| {
+    on_all_cores(RANDOM_FILES, |rng, _, packet| {
         packet.clear();
-        for _ in 0..dice.below(24) {
-            packet.extend_from_slice(WORDS[dice.below(WORDS.len())].as_bytes());
-            if dice.below(2) == 0 {
+        for _ in 0..rng.below(24) {
+            packet.extend_from_slice(TOKENS[rng.below(TOKENS.len())].as_bytes());
+            if rng.below(2) == 0 {
                 packet.push(b' ');
             }
         }
         let text = std::str::from_utf8(packet).unwrap();
-        let read = std::panic::catch_unwind(|| present::parse_file(text, &apex).map(|file| file.records));
-        assert!(read.is_ok(), "{text:?}");
+        let result = std::panic::catch_unwind(|| present::parse_file(text, &apex).map(|file| file.records));
+        assert!(result.is_ok(), "{text:?}");
         for rtype in [1, 5, 6, 15, 16, 48, 65, 257] {
-            let read = std::panic::catch_unwind(|| present::parse_data(rtype, text, &apex));
-            assert!(read.is_ok(), "{rtype} {text:?}");
+            let result = std::panic::catch_unwind(|| present::parse_data(rtype, text, &apex));
+            assert!(result.is_ok(), "{rtype} {text:?}");
         }
     });
 }

@@ -1,19 +1,19 @@
-//! What is around the question: header, EDNS (RFC 6891), sizes and truncation (RFC 2181 §9), and messages that are
-//! no queries.
+//! Header handling, EDNS (RFC 6891), size limits and truncation (RFC 2181 §9), and messages that are not
+//! queries.
 
 use std::sync::Arc;
 
 use flashdns_core::{Catalog, Identity, Transport};
 
-use crate::ask::{catalog, query, reply, show, with_edns};
+use crate::ask::{catalog, query, render, reply, with_edns};
 
 const UDP: Transport = Transport::Udp { limit: 1232 };
 const ZONE: &str = "www A 192.0.2.1\n";
 /// Our OPT record: 1232 octets, version 0, no options.
 const OPT: [u8; 11] = [0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 0];
 
-/// What a reply to a changed query for `www.example A` begins with, over UDP.
-fn changed(change: impl FnOnce(&mut Vec<u8>)) -> Option<Vec<u8>> {
+/// Applies `change` to a query for `www.example A` and returns the UDP reply.
+fn reply_to_modified(change: impl FnOnce(&mut Vec<u8>)) -> Option<Vec<u8>> {
     let mut packet = query("www.example A");
     change(&mut packet);
     reply(&catalog(&[("example", ZONE)]), &packet, UDP)
@@ -25,17 +25,17 @@ fn rcode(reply: &[u8]) -> u8 {
 
 #[test]
 fn response_gets_no_reply() {
-    assert_eq!(changed(|packet| packet[2] |= 0x80), None);
+    assert_eq!(reply_to_modified(|packet| packet[2] |= 0x80), None);
 }
 
 #[test]
 fn message_shorter_than_a_header_gets_no_reply() {
-    assert_eq!(changed(|packet| packet.truncate(11)), None);
+    assert_eq!(reply_to_modified(|packet| packet.truncate(11)), None);
 }
 
 #[test]
-fn header_echoes_id_and_wishes_but_claims_nothing() {
-    let reply = changed(|packet| packet[3] = 0x30).unwrap();
+fn header_echoes_id_and_rd_but_clears_ad_and_cd() {
+    let reply = reply_to_modified(|packet| packet[3] = 0x30).unwrap();
     assert_eq!(reply[..2], [0xab, 0xcd]);
     assert_eq!((reply[2], reply[3]), (0x85, 0), "QR, AA, RD, and neither RA nor AD nor CD");
 }
@@ -43,7 +43,7 @@ fn header_echoes_id_and_wishes_but_claims_nothing() {
 #[test]
 fn update_notify_and_other_operations_are_not_implemented() {
     for opcode in [1, 2, 4, 5, 6, 15] {
-        let reply = changed(|packet| packet[2] = opcode << 3).unwrap();
+        let reply = reply_to_modified(|packet| packet[2] = opcode << 3).unwrap();
         assert_eq!((rcode(&reply), reply[2] >> 3 & 0xf), (4, opcode));
         assert_eq!(reply[5], 1, "the question is echoed");
     }
@@ -52,29 +52,29 @@ fn update_notify_and_other_operations_are_not_implemented() {
 #[test]
 fn several_questions_or_none_are_a_format_error() {
     for questions in [0, 2, 3] {
-        let reply = changed(|packet| packet[5] = questions).unwrap();
+        let reply = reply_to_modified(|packet| packet[5] = questions).unwrap();
         assert_eq!((rcode(&reply), reply.len()), (1, 12));
     }
 }
 
 #[test]
-fn question_that_is_cut_is_a_format_error() {
+fn truncated_question_is_a_format_error() {
     for length in 12..query("www.example A").len() {
-        let reply = changed(|packet| packet.truncate(length)).unwrap();
+        let reply = reply_to_modified(|packet| packet.truncate(length)).unwrap();
         assert_eq!((rcode(&reply), reply.len()), (1, 12));
     }
 }
 
 #[test]
 fn compressed_question_is_a_format_error() {
-    let reply = changed(|packet| packet[12..14].copy_from_slice(&[0xc0, 12])).unwrap();
+    let reply = reply_to_modified(|packet| packet[12..14].copy_from_slice(&[0xc0, 12])).unwrap();
     assert_eq!(rcode(&reply), 1);
 }
 
 #[test]
-fn record_that_is_announced_but_missing_is_a_format_error() {
+fn count_without_record_is_a_format_error() {
     for section in [7, 9, 11] {
-        let reply = changed(|packet| packet[section] = 1).unwrap();
+        let reply = reply_to_modified(|packet| packet[section] = 1).unwrap();
         assert_eq!((rcode(&reply), reply[5]), (1, 1));
     }
 }
@@ -82,7 +82,7 @@ fn record_that_is_announced_but_missing_is_a_format_error() {
 #[test]
 fn classes_other_than_in_are_refused() {
     for class in [2, 3, 4, 254, 255] {
-        let reply = changed(|packet| *packet.last_mut().unwrap() = class).unwrap();
+        let reply = reply_to_modified(|packet| *packet.last_mut().unwrap() = class).unwrap();
         assert_eq!((rcode(&reply), reply[2] & 4), (5, 0));
     }
 }
@@ -99,16 +99,16 @@ fn transfers_are_refused() {
 }
 
 #[test]
-fn edns_is_answered_with_edns_and_only_then() {
-    let plain = changed(|_| ()).unwrap();
+fn reply_has_edns_only_if_query_does() {
+    let plain = reply_to_modified(|_| ()).unwrap();
     assert_eq!(plain[11], 0);
-    let reply = changed(|packet| *packet = with_edns(packet.clone(), 4096, 0)).unwrap();
+    let reply = reply_to_modified(|packet| *packet = with_edns(packet.clone(), 4096, 0)).unwrap();
     assert_eq!(reply[11], 1);
     assert!(reply.ends_with(&OPT), "{reply:?}");
 }
 
 #[test]
-fn size_that_we_announce_is_ours_whatever_replies_may_measure() {
+fn advertised_udp_size_is_independent_of_limit() {
     let packet = with_edns(query("www.example A"), 4096, 0);
     for transport in [Transport::Udp { limit: 4096 }, Transport::Udp { limit: 512 }, Transport::Tcp] {
         let reply = reply(&catalog(&[("example", ZONE)]), &packet, transport).unwrap();
@@ -117,33 +117,34 @@ fn size_that_we_announce_is_ours_whatever_replies_may_measure() {
 }
 
 #[test]
-fn dnssec_wish_is_echoed() {
-    let reply = changed(|packet| {
+fn do_bit_is_echoed() {
+    let reply = reply_to_modified(|packet| {
         *packet = with_edns(packet.clone(), 4096, 0);
-        let at = packet.len() - 4;
-        packet[at] = 0x80;
+        let offset = packet.len() - 4;
+        packet[offset] = 0x80;
     });
     let reply = reply.unwrap();
     assert_eq!(reply[reply.len() - 4], 0x80);
 }
 
 #[test]
-fn unknown_edns_version_is_told_so_with_ours() {
-    let reply = changed(|packet| *packet = with_edns(packet.clone(), 4096, 1)).unwrap();
+fn unknown_edns_version_returns_badvers() {
+    let reply = reply_to_modified(|packet| *packet = with_edns(packet.clone(), 4096, 1)).unwrap();
     assert_eq!((rcode(&reply), reply[6..12].to_vec()), (0, vec![0, 0, 0, 0, 0, 1]));
     assert_eq!(reply[reply.len() - 6..reply.len() - 4], [1, 0], "BADVERS is 16; our version is 0");
 }
 
 #[test]
 fn second_edns_record_is_a_format_error() {
-    let reply = changed(|packet| *packet = with_edns(with_edns(packet.clone(), 4096, 0), 4096, 0)).unwrap();
+    let reply =
+        reply_to_modified(|packet| *packet = with_edns(with_edns(packet.clone(), 4096, 0), 4096, 0)).unwrap();
     assert_eq!(rcode(&reply), 1);
 }
 
 #[test]
-fn errors_have_edns_for_those_who_speak_it() {
+fn error_replies_keep_edns() {
     let with_error = |change: &dyn Fn(&mut Vec<u8>)| {
-        changed(|packet| {
+        reply_to_modified(|packet| {
             *packet = with_edns(packet.clone(), 4096, 0);
             change(packet);
         })
@@ -154,7 +155,7 @@ fn errors_have_edns_for_those_who_speak_it() {
     assert!(not_implemented.ends_with(&OPT));
     let second_edns = with_error(&|packet| *packet = with_edns(packet.clone(), 4096, 0));
     assert_eq!((rcode(&second_edns), second_edns[11]), (1, 1));
-    // Cookies are asked for without a question (RFC 7873 §5.4).
+    // A cookie request has no question (RFC 7873 §5.4).
     let no_question = with_error(&|packet| {
         packet.drain(12..packet.len() - 11);
         packet[5] = 0;
@@ -162,16 +163,16 @@ fn errors_have_edns_for_those_who_speak_it() {
     assert_eq!((rcode(&no_question), no_question.len()), (1, 12 + OPT.len()));
 }
 
-fn introduced() -> Catalog {
+fn catalog_with_identity() -> Catalog {
     catalog(&[("example", ZONE)]).with_identity(Some(Arc::new(Identity::new("dns1", "FlashDNS 1"))))
 }
 
 #[test]
-fn server_says_which_one_it_is() {
-    let ask = |catalog: &Catalog, question: &str, class: u8| {
+fn chaos_queries_return_server_identity() {
+    let query_in_class = |catalog: &Catalog, question: &str, class: u8| {
         let mut packet = query(question);
         *packet.last_mut().unwrap() = class;
-        show(&reply(catalog, &packet, UDP).unwrap())
+        render(&reply(catalog, &packet, UDP).unwrap())
     };
     for (name, text) in [
         ("id.server", "dns1"),
@@ -179,41 +180,41 @@ fn server_says_which_one_it_is() {
         ("version.server", "FlashDNS 1"),
         ("version.bind", "FlashDNS 1"),
     ] {
-        let answer = ask(&introduced(), &format!("{name} TXT"), 3);
+        let answer = query_in_class(&catalog_with_identity(), &format!("{name} TXT"), 3);
         assert_eq!(answer.to_lowercase(), format!("noerror aa\nans {name}. 0 txt \"{text}\"").to_lowercase());
     }
-    assert_eq!(ask(&introduced(), "id.server A", 3), "REFUSED");
-    assert_eq!(ask(&introduced(), "other.server TXT", 3), "REFUSED");
+    assert_eq!(query_in_class(&catalog_with_identity(), "id.server A", 3), "REFUSED");
+    assert_eq!(query_in_class(&catalog_with_identity(), "other.server TXT", 3), "REFUSED");
     assert_eq!(
-        ask(&introduced(), "id.server TXT", 1),
+        query_in_class(&catalog_with_identity(), "id.server TXT", 1),
         "REFUSED",
-        "in the class IN it is a name like any other"
+        "id.server is not special in class IN"
     );
-    assert_eq!(ask(&catalog(&[("example", ZONE)]), "id.server TXT", 3), "REFUSED");
+    assert_eq!(query_in_class(&catalog(&[("example", ZONE)]), "id.server TXT", 3), "REFUSED");
 }
 
 #[test]
-fn name_of_the_server_is_in_edns_where_it_is_asked_for() {
+fn nsid_is_returned_on_request() {
     let mut packet = with_edns(query("www.example A"), 4096, 0);
     *packet.last_mut().unwrap() = 4;
     packet.extend_from_slice(&[0, 3, 0, 0]);
-    let told = reply(&introduced(), &packet, UDP).unwrap();
-    assert!(told.ends_with(b"\0\x08\0\x03\0\x04dns1"), "{told:?}");
-    let silent = reply(&catalog(&[("example", ZONE)]), &packet, UDP).unwrap();
-    assert!(silent.ends_with(&OPT));
-    // It takes its room from the answer, not from what the client can receive.
-    let full =
-        catalog(&[("example", &large(10))]).with_identity(Some(Arc::new(Identity::new(&"x".repeat(99), ""))));
+    let with_nsid = reply(&catalog_with_identity(), &packet, UDP).unwrap();
+    assert!(with_nsid.ends_with(b"\0\x08\0\x03\0\x04dns1"), "{with_nsid:?}");
+    let without_nsid = reply(&catalog(&[("example", ZONE)]), &packet, UDP).unwrap();
+    assert!(without_nsid.ends_with(&OPT));
+    // The NSID option counts against the client's payload size.
+    let large_catalog = catalog(&[("example", &large_txt_set(10))])
+        .with_identity(Some(Arc::new(Identity::new(&"x".repeat(99), ""))));
     for payload in 512..1232 {
         let mut packet = with_edns(query("big.example TXT"), payload, 0);
         *packet.last_mut().unwrap() = 4;
         packet.extend_from_slice(&[0, 3, 0, 0]);
-        assert!(reply(&full, &packet, UDP).unwrap().len() <= usize::from(payload));
+        assert!(reply(&large_catalog, &packet, UDP).unwrap().len() <= usize::from(payload));
     }
 }
 
 #[test]
-fn edns_record_has_to_be_at_the_root() {
+fn opt_owner_must_be_root() {
     let mut packet = query("www.example A");
     packet[11] = 1;
     packet.extend_from_slice(&[1, b'x', 0, 0, 41, 4, 208, 0, 0, 0, 0, 0, 0]);
@@ -222,9 +223,9 @@ fn edns_record_has_to_be_at_the_root() {
 }
 
 #[test]
-fn edns_options_are_skipped_but_have_to_be_whole() {
+fn edns_options_are_skipped_but_length_checked() {
     let with_option = |length: u8| {
-        changed(|packet| {
+        reply_to_modified(|packet| {
             *packet = with_edns(packet.clone(), 4096, 0);
             *packet.last_mut().unwrap() = 6;
             packet.extend_from_slice(&[0, 10, 0, length, 1, 2]);
@@ -235,68 +236,69 @@ fn edns_options_are_skipped_but_have_to_be_whole() {
 }
 
 /// `count` records of 112 octets each.
-fn large(count: usize) -> String {
+fn large_txt_set(count: usize) -> String {
     (0..count).map(|i| format!("big TXT {i:0>99}\n")).collect()
 }
 
 #[test]
-fn record_set_that_does_not_fit_is_left_out_whole() {
-    let catalog = catalog(&[("example", &large(10))]);
+fn oversized_rrset_is_omitted_entirely() {
+    let catalog = catalog(&[("example", &large_txt_set(10))]);
     let reply = reply(&catalog, &query("big.example TXT"), UDP).unwrap();
-    assert_eq!(show(&reply), "NOERROR aa tc");
+    assert_eq!(render(&reply), "NOERROR aa tc");
 }
 
 #[test]
-fn client_decides_how_much_it_can_receive_up_to_our_limit() {
-    let catalog = catalog(&[("example", &large(10))]);
-    let ask = |payload, limit| {
+fn udp_size_is_minimum_of_client_and_server_limits() {
+    let catalog = catalog(&[("example", &large_txt_set(10))]);
+    let fits = |payload, limit| {
         let packet = with_edns(query("big.example TXT"), payload, 0);
         let reply = reply(&catalog, &packet, Transport::Udp { limit }).unwrap();
         reply[2] & 2 == 0
     };
-    assert!(ask(1232, 1232));
-    assert!(ask(65_535, 1232));
-    assert!(!ask(1000, 1232));
-    assert!(!ask(4096, 1000));
+    assert!(fits(1232, 1232));
+    assert!(fits(65_535, 1232));
+    assert!(!fits(1000, 1232));
+    assert!(!fits(4096, 1000));
 }
 
 #[test]
 fn announced_size_below_512_counts_as_512() {
-    let catalog = catalog(&[("example", &large(3))]);
+    let catalog = catalog(&[("example", &large_txt_set(3))]);
     let packet = with_edns(query("big.example TXT"), 0, 0);
     let reply = reply(&catalog, &packet, Transport::Udp { limit: 1232 }).unwrap();
-    assert_eq!(show(&reply).matches("\nans ").count(), 3);
+    assert_eq!(render(&reply).matches("\nans ").count(), 3);
 }
 
 #[test]
-fn stream_carries_what_datagrams_cannot() {
-    let catalog = catalog(&[("example", &large(500))]);
+fn tcp_carries_large_replies() {
+    let catalog = catalog(&[("example", &large_txt_set(500))]);
     let reply = reply(&catalog, &query("big.example TXT"), Transport::Tcp).unwrap();
-    assert_eq!(show(&reply).matches("\nans ").count(), 500);
+    assert_eq!(render(&reply).matches("\nans ").count(), 500);
     assert!(reply.len() > 50_000);
 }
 
 #[test]
-fn addresses_beyond_the_reach_of_pointers_are_written_out() {
-    // Most of the name servers lie beyond the first 16 KiB of the reply, where nothing can point to.
+fn glue_beyond_pointer_range_is_uncompressed() {
+    // Most of the name servers lie beyond the first 16 KiB of the reply, which compression pointers cannot
+    // reach.
     let servers: String = (0..400)
         .map(|i| format!("sub NS {i:0>60}.sub\n{i:0>60}.sub A 10.0.{}.{}\n", i / 256, i % 256))
         .collect();
     let catalog = catalog(&[("example", &servers)]);
     let reply = reply(&catalog, &query("x.sub.example A"), Transport::Tcp).unwrap();
-    let shown = show(&reply);
+    let rendered = render(&reply);
     for i in 0..400 {
         let line = format!("\nadd {i:0>60}.sub.example. 300 A 10.0.{}.{}", i / 256, i % 256);
-        assert!(shown.contains(&line), "{line}");
+        assert!(rendered.contains(&line), "{line}");
     }
 }
 
 #[test]
-fn reply_without_room_for_the_question_is_none() {
+fn no_reply_if_buffer_is_smaller_than_question() {
     let catalog = catalog(&[("example", ZONE)]);
     let packet = query("www.example A");
-    for room in 0..packet.len() {
-        let mut out = vec![0; room];
+    for capacity in 0..packet.len() {
+        let mut out = vec![0; capacity];
         assert_eq!(flashdns_core::answer(&catalog, &packet, UDP, &mut out), None);
     }
     let mut out = vec![0; packet.len()];

@@ -7,17 +7,17 @@ use flashdns_core::{
     present::{Included, parse_files_within},
 };
 
-use crate::ask::{catalog, query, reply, show, with_edns, zone};
+use crate::ask::{catalog, query, render, reply, with_edns, zone};
 
-/// `project` is an ID of one byte.
-fn ask(catalog: &Catalog, question: &str, project: Option<u8>) -> String {
+/// Queries as a guest of `project`, a one-byte ID, and renders the reply.
+fn query_as_project(catalog: &Catalog, question: &str, project: Option<u8>) -> String {
     let mut packet = with_edns(query(question), 1232, 0);
     if let Some(project) = project {
         *packet.last_mut().unwrap() = 5;
         packet.extend(65_051_u16.to_be_bytes());
         packet.extend([0, 1, project]);
     }
-    show(&reply(catalog, &packet, Transport::Tcp).unwrap())
+    render(&reply(catalog, &packet, Transport::Tcp).unwrap())
 }
 
 #[test]
@@ -25,14 +25,14 @@ fn restricted_zone_is_hidden_from_other_projects_and_their_aliases() {
     let catalog = catalog(&[("example", "www CNAME www.cdn.test.")])
         .with_project_zone(Arc::new(zone("cdn.test", "www A 192.0.2.66")), Some("b"))
         .with_project_zone(Arc::new(zone("b.test", "www CNAME www.cdn.test.")), Some("b"));
-    assert_eq!(ask(&catalog, "www.cdn.test A", Some(b'a')), "REFUSED");
-    assert_eq!(ask(&catalog, "cdn.test DS", Some(b'a')), "REFUSED");
+    assert_eq!(query_as_project(&catalog, "www.cdn.test A", Some(b'a')), "REFUSED");
+    assert_eq!(query_as_project(&catalog, "cdn.test DS", Some(b'a')), "REFUSED");
     for project in [None, Some(b'b')] {
-        assert!(ask(&catalog, "www.b.test A", project).contains("192.0.2.66"));
+        assert!(query_as_project(&catalog, "www.b.test A", project).contains("192.0.2.66"));
     }
     for project in [None, Some(b'a')] {
         let expected = "NOERROR aa\nans www.example. 300 CNAME www.cdn.test.";
-        assert_eq!(ask(&catalog, "www.example A", project), expected);
+        assert_eq!(query_as_project(&catalog, "www.example A", project), expected);
     }
 }
 

@@ -1,9 +1,9 @@
-//! Laws that hold for all zones and all texts.
+//! Property tests over generated zones and text.
 
 use flashdns_core::{Catalog, Change, Name, RrSet, Transport, Zone, present, rtype};
 use proptest::prelude::*;
 
-use crate::ask::{HEAD, query, reply};
+use crate::ask::{ZONE_HEADER, query, reply};
 
 const TYPES: [(&str, &str); 7] = [
     ("A", "192.0.2.1"),
@@ -34,13 +34,13 @@ fn change() -> impl Strategy<Value = Change> {
     )
 }
 
-fn start() -> Vec<RrSet> {
-    present::parse_file(HEAD, &apex()).unwrap().sets
+fn initial_sets() -> Vec<RrSet> {
+    present::parse_file(ZONE_HEADER, &apex()).unwrap().sets
 }
 
-/// The zone that the changes lead to, built from nothing.
+/// Compiles the result of `changes` from scratch.
 fn rebuilt(changes: &[Change]) -> Zone {
-    let mut sets = start();
+    let mut sets = initial_sets();
     for change in changes {
         sets.retain(|set| set.owner != *change.owner() || set.rtype != change.rtype());
         if let Change::Put(set) = change {
@@ -50,9 +50,9 @@ fn rebuilt(changes: &[Change]) -> Zone {
     Zone::compile(apex(), sets).unwrap()
 }
 
-/// The zone that the changes lead to, changed step by step, sometimes merged.
+/// Applies `changes` incrementally in batches of `step`, merging periodically.
 fn edited(changes: &[Change], step: usize, merge_every: usize) -> Zone {
-    let mut zone = Zone::compile(apex(), start()).unwrap();
+    let mut zone = Zone::compile(apex(), initial_sets()).unwrap();
     for (index, changes) in changes.chunks(step).enumerate() {
         zone = zone.with_changes(changes).unwrap();
         if index % merge_every == 0 {
@@ -75,7 +75,7 @@ fn sorted(zone: &Zone) -> Vec<RrSet> {
     sets
 }
 
-/// A name of any octets.
+/// Generates a wire-format name with arbitrary octets.
 fn any_name() -> impl Strategy<Value = Vec<u8>> {
     let label = prop_oneof![
         prop::collection::vec(any::<u8>(), 1..20),
@@ -90,7 +90,7 @@ fn any_name() -> impl Strategy<Value = Vec<u8>> {
     })
 }
 
-/// Data of some type; not all of it is well-formed.
+/// Generates a type and RDATA, which may be malformed.
 fn any_data() -> impl Strategy<Value = (u16, Vec<u8>)> {
     let octets = |size| prop::collection::vec(any::<u8>(), size);
     let named = (prop::sample::select(vec![2u16, 5, 12, 39]), any_name());
@@ -112,22 +112,23 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn edited_zone_answers_as_if_it_had_been_built_anew(
+    fn edited_zone_matches_rebuilt_zone(
         changes in prop::collection::vec(change(), 1..25),
-        asked in prop::collection::vec(owner(), 1..6),
+        query_names in prop::collection::vec(owner(), 1..6),
         step in 1..5usize,
         merge_every in 1..5usize,
     ) {
-        let (edited, rebuilt) = (edited(&changes, step, merge_every), rebuilt(&changes));
+        let edited = edited(&changes, step, merge_every);
+        let rebuilt = rebuilt(&changes);
         prop_assert_eq!(sorted(&edited), sorted(&rebuilt));
         prop_assert_eq!(edited.rrset_count(), rebuilt.rrset_count());
         let mut names: Vec<Name> = changes.iter().map(|change| change.owner().clone()).collect();
-        names.extend(asked);
+        names.extend(query_names);
         prop_assert_eq!(answers(edited, &names), answers(rebuilt, &names));
     }
 
     #[test]
-    fn exported_zone_is_imported_as_it_was(changes in prop::collection::vec(change(), 1..25)) {
+    fn zone_export_round_trips(changes in prop::collection::vec(change(), 1..25)) {
         let zone = rebuilt(&changes);
         let mut text = String::new();
         present::export(&zone, &mut text).unwrap();
@@ -135,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn printed_data_reads_back_as_the_same_octets((rtype, data) in any_data()) {
+    fn rdata_text_round_trips((rtype, data) in any_data()) {
         let text = present::data_text(rtype, &data);
         if present::data_is_valid(rtype, &data) {
             let read = present::parse_data(rtype, &text, &apex());
@@ -144,7 +145,7 @@ proptest! {
     }
 
     #[test]
-    fn exported_record_sets_read_back_from_a_file((rtype, data) in any_data(), name in any_name()) {
+    fn rrset_export_round_trips((rtype, data) in any_data(), name in any_name()) {
         let name = [&name[..name.len() - 1], apex().as_wire()].concat();
         prop_assume!(rtype::is_data(rtype) && present::data_is_valid(rtype, &data));
         let set = RrSet { owner: Name::from_wire(&name).unwrap(), rtype, ttl: 7, data: vec![data.into()] };
@@ -153,7 +154,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_makes_a_parser_panic(text in "([a-z@.*\\\\\"()$; \t\n0-9#-]|\\PC|IN|TXT|A|\\$ORIGIN|\\$TTL|\\\\# ){0,60}") {
+    fn parsers_never_panic(text in "([a-z@.*\\\\\"()$; \t\n0-9#-]|\\PC|IN|TXT|A|\\$ORIGIN|\\$TTL|\\\\# ){0,60}") {
         let _read = present::parse_file(&text, &apex());
         let _read = present::parse_type(&text);
         for (rtype, _) in TYPES {
@@ -163,10 +164,10 @@ proptest! {
     }
 
     #[test]
-    fn every_name_reads_back_from_its_text(wire in any_name()) {
+    fn name_text_round_trips(wire in any_name()) {
         let name = Name::from_wire(&wire).unwrap();
-        let again = Name::parse(&name.to_string()).unwrap();
-        prop_assert_eq!(again.as_wire(), name.as_wire());
+        let parsed = Name::parse(&name.to_string()).unwrap();
+        prop_assert_eq!(parsed.as_wire(), name.as_wire());
     }
 
     #[test]
@@ -177,7 +178,8 @@ proptest! {
             labels.reverse();
             labels
         };
-        let (left, right) = (Name::from_wire(&a).unwrap(), Name::from_wire(&b).unwrap());
+        let left = Name::from_wire(&a).unwrap();
+        let right = Name::from_wire(&b).unwrap();
         prop_assert_eq!(left.cmp(&right), key(&a).cmp(&key(&b)));
     }
 }

@@ -1,4 +1,5 @@
-//! Signed zones: the proofs in answers, and incremental signing. Scenarios check the cryptography with Unbound and BIND.
+//! Signed zones: the proofs in answers, and incremental signing. Scenarios check the cryptography with
+//! Unbound and BIND.
 
 use std::sync::Arc;
 
@@ -9,18 +10,21 @@ use flashdns_core::{
 };
 use proptest::prelude::*;
 
-use crate::ask::{query, reply, show, with_edns, zone};
+use crate::ask::{query, render, reply, with_edns, zone};
 
 fn signer() -> Signer {
-    let (ksk, zsk) = (Key::new(&[1; 32], true).unwrap(), Key::new(&[2; 32], false).unwrap());
-    let (dnskeys, cdnskey) = (vec![ksk.dnskey().into(), zsk.dnskey().into()], Some(ksk.dnskey().into()));
+    let ksk = Key::new(&[1; 32], true).unwrap();
+    let zsk = Key::new(&[2; 32], false).unwrap();
+    let dnskeys = vec![ksk.dnskey().into(), zsk.dnskey().into()];
+    let cdnskey = Some(ksk.dnskey().into());
     Signer { ksks: vec![ksk], zsks: vec![zsk], dnskeys, cdnskey, dnskey_ttl: 60, inception: 1, expiration: 2 }
 }
 
-fn ask(zone: &Zone, question: &str) -> String {
+fn query_with_dnssec(zone: &Zone, question: &str) -> String {
     let mut packet = with_edns(query(question), 1232, 0);
     *packet.iter_mut().nth_back(3).unwrap() = 0x80;
-    show(&reply(&Catalog::from_iter([Arc::new(zone.clone())]), &packet, Transport::Tcp).unwrap())
+    let catalog = Catalog::from_iter([Arc::new(zone.clone())]);
+    render(&reply(&catalog, &packet, Transport::Tcp).unwrap())
 }
 
 /// Section, owner and type of each record, with a `+` for each signature.
@@ -42,8 +46,8 @@ fn sorted(zone: &Zone) -> Vec<RrSet> {
 #[test]
 fn answers_carry_the_proofs_of_rfc_4035() {
     let text = "*.c CNAME x.w\nd DNAME w\na.ent TXT x\nsec NS ns\nsec DS 1 13 9 00\nsub NS a.sub\na.sub A 192.0.2.1\n*.w MX 1 ns\nm.w TXT x\n";
-    let plain = zone("example", text);
-    let signed = signer().sign(&plain, None).unwrap();
+    let unsigned = zone("example", text);
+    let signed = signer().sign(&unsigned, None).unwrap();
     let restored = Zone::compile(signed.name().clone(), signed.rrsets()).unwrap().presigned();
     for (question, expected) in [
         ("ns.example A", "NOERROR aa, ans ns.@ A+"),
@@ -61,25 +65,26 @@ fn answers_carry_the_proofs_of_rfc_4035() {
         ("x.sub.example A", "NOERROR, aut sub.@ NS, aut sub.@ NSEC+, add a.sub.@ A"),
         ("sub.example DS", "NOERROR aa, aut @ SOA+, aut sub.@ NSEC+"),
     ] {
-        assert_eq!(outline(&ask(&signed, question)), expected, "{question}");
-        assert_eq!(ask(&restored, question), ask(&signed, question));
+        assert_eq!(outline(&query_with_dnssec(&signed, question)), expected, "{question}");
+        assert_eq!(query_with_dnssec(&restored, question), query_with_dnssec(&signed, question));
         let without_do = |zone: &Zone| {
             reply(&Catalog::from_iter([Arc::new(zone.clone())]), &query(question), Transport::Tcp)
         };
-        assert_eq!(without_do(&signed), without_do(&plain), "{question}");
+        assert_eq!(without_do(&signed), without_do(&unsigned), "{question}");
     }
 }
 
 #[test]
 fn nsec_chain_survives_growing_and_shrinking() {
-    let (signer, mut before) = (signer(), zone("example", ""));
+    let signer = signer();
+    let mut before = zone("example", "");
     let mut signed = signer.sign(&before, None).unwrap();
     for range in ["1-600", "400-450"] {
         let after = zone("example", &format!("$GENERATE {range} long-prefix-$ NS ns\n"));
         signed = signer.sign_changes(&after, &before, &signed).unwrap();
         assert_eq!(sorted(&signed), sorted(&signer.sign(&after, Some(&signed)).unwrap()));
         assert!(
-            ask(&signed, "long-prefix-420x.example A")
+            query_with_dnssec(&signed, "long-prefix-420x.example A")
                 .contains("long-prefix-420.example. 60 NSEC long-prefix-421")
         );
         before = after;
@@ -103,7 +108,8 @@ proptest! {
 
     #[test]
     fn incremental_signing_equals_signing_from_scratch(steps in prop::collection::vec(prop::collection::vec(change(), 1..5), 1..25)) {
-        let (signer, mut before) = (signer(), zone("example", ""));
+        let signer = signer();
+        let mut before = zone("example", "");
         let mut signed = signer.sign(&before, None).unwrap();
         for changes in steps {
             let after = before.with_changes(&changes).unwrap();

@@ -1,4 +1,4 @@
-//! What has to hold for every packet whatsoever. The fuzz target includes this very file.
+//! Invariants that must hold for any input packet. The fuzz target includes this file too.
 
 use std::{
     fmt::Write as _,
@@ -11,7 +11,7 @@ use domain::{
 };
 use flashdns_core::{Catalog, Lookahead, Name, Transport, Zone, answer, present};
 
-/// A zone with something of everything.
+/// A zone that exercises every kind of lookup.
 const ZONE: &str = "$TTL 300\n@ 3600 SOA ns host 1 2 3 4 60\n@ NS ns\n@ NS ns.sub\n@ MX 10 m\nns A 192.0.2.53\nm A \
                     192.0.2.9\nm AAAA 2001:db8::9\nwww A 192.0.2.1\nwww TXT x\na CNAME b\nb CNAME c.d\nc.e A 192.0.2.2\n\
                     d DNAME e\nloop CNAME loop2\nloop2 CNAME loop\ngrow DNAME x.grow\n*.w A 192.0.2.3\n*.v CNAME w.w\n\
@@ -32,15 +32,15 @@ fn compile(name: &str, text: &str) -> Zone {
     Zone::compile(name, file.sets).expect("a zone")
 }
 
-/// Says which packet it was when a check fails.
-struct Culprit<'a>(&'a [u8]);
+/// A guard that prints the packet if a check panics.
+struct PrintOnPanic<'a>(&'a [u8]);
 
-impl Drop for Culprit<'_> {
+impl Drop for PrintOnPanic<'_> {
     #[expect(clippy::print_stderr, reason = "only seen when a test fails")]
     fn drop(&mut self) {
         if std::thread::panicking() {
             let hex = self.0.iter().fold(String::new(), |mut hex, octet| {
-                let _always = write!(hex, "{octet:02x}");
+                let _infallible = write!(hex, "{octet:02x}");
                 hex
             });
             eprintln!("the packet was {hex}");
@@ -48,47 +48,47 @@ impl Drop for Culprit<'_> {
     }
 }
 
-/// Room for queries and replies of [`survives`], so that it allocates nothing.
-pub(crate) struct Room {
-    ahead: Lookahead,
-    outs: [Box<[u8]>; 2],
+/// Reusable buffers, so that [`check_packet`] does not allocate.
+pub(crate) struct Harness {
+    lookahead: Lookahead,
+    reply_buffers: [Box<[u8]>; 2],
 }
 
-impl Room {
-    pub(crate) fn new() -> Room {
-        let out = || vec![0; 65_535].into_boxed_slice();
-        Room { ahead: Lookahead::new(1), outs: [out(), out()] }
+impl Harness {
+    pub(crate) fn new() -> Harness {
+        let new_buffer = || vec![0; 65_535].into_boxed_slice();
+        Harness { lookahead: Lookahead::new(1), reply_buffers: [new_buffer(), new_buffer()] }
     }
 }
 
-/// Checks that `packet` gets no reply or a sane one: it parses, it is a response to this very message, its question
-/// is the one that was asked, it is no larger than the client takes, and a batch gives the same.
-pub(crate) fn survives(room: &mut Room, packet: &[u8]) {
-    let _culprit = Culprit(packet);
-    let Room { ahead, outs: [alone, batched] } = room;
+/// Checks that `packet` gets either no reply or a valid one. A valid reply parses, echoes the query's ID,
+/// opcode and question, respects the UDP size limit, and is identical on the batch path.
+pub(crate) fn check_packet(harness: &mut Harness, packet: &[u8]) {
+    let _guard = PrintOnPanic(packet);
+    let Harness { lookahead, reply_buffers: [single, batched] } = harness;
     for transport in [Transport::Udp { limit: 1232 }, Transport::Tcp] {
-        let length = answer(&CATALOG, packet, transport, alone);
-        ahead.read(&CATALOG, [packet]);
+        let length = answer(&CATALOG, packet, transport, single);
+        lookahead.read(&CATALOG, [packet]);
         assert_eq!(
             length,
-            ahead.answer(&CATALOG, 0, packet, transport, batched),
-            "a batch answers as one does"
+            lookahead.answer(&CATALOG, 0, packet, transport, batched),
+            "batched and single replies have the same length"
         );
         let Some(length) = length else {
             assert!(packet.len() < 12 || packet[2] & 0x80 != 0, "every query gets a reply");
             continue;
         };
-        assert_eq!(alone[..length], batched[..length], "a batch answers as one does");
+        assert_eq!(single[..length], batched[..length], "batched and single replies are identical");
         assert!(transport == Transport::Tcp || length <= 1232);
-        is_sane(packet, &alone[..length]);
+        assert_valid_reply(packet, &single[..length]);
     }
 }
 
-#[expect(clippy::expect_used, reason = "a reply that does not parse is what is looked for")]
-fn is_sane(packet: &[u8], reply: &[u8]) {
-    assert!(reply[..2] == packet[..2], "the id is the query's");
-    assert!(reply[2] & 0x80 != 0, "it is a response");
-    assert_eq!(reply[2] & 0x78, packet[2] & 0x78, "the opcode is the query's");
+#[expect(clippy::expect_used, reason = "an unparsable reply must fail the test")]
+fn assert_valid_reply(packet: &[u8], reply: &[u8]) {
+    assert!(reply[..2] == packet[..2], "the ID is echoed");
+    assert!(reply[2] & 0x80 != 0, "the QR bit is set");
+    assert_eq!(reply[2] & 0x78, packet[2] & 0x78, "the opcode is echoed");
     let message = Message::from_octets(reply).expect("a whole header");
     let mut question = message.question();
     assert!(question.all(|question| question.is_ok()), "the question parses");
@@ -99,15 +99,15 @@ fn is_sane(packet: &[u8], reply: &[u8]) {
     let (_, answers, authority, additional) = message.sections().expect("all sections");
     for record in answers.chain(authority).chain(additional) {
         let record = record.expect("a record");
-        record.to_any_record::<AllRecordData<_, ParsedName<_>>>().expect("data of its type");
+        record.to_any_record::<AllRecordData<_, ParsedName<_>>>().expect("valid RDATA");
     }
 }
 
-/// Octets of an uncompressed question.
+/// Returns the length of an uncompressed question.
 fn question_length(bytes: &[u8]) -> usize {
-    let mut at = 0;
-    while bytes[at] != 0 {
-        at += 1 + usize::from(bytes[at]);
+    let mut offset = 0;
+    while bytes[offset] != 0 {
+        offset += 1 + usize::from(bytes[offset]);
     }
-    at + 5
+    offset + 5
 }

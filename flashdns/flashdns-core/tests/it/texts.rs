@@ -1,4 +1,4 @@
-//! Types, data and zone files as people write them, and what they are told when it is wrong.
+//! Parsing of user-supplied types, RDATA and zone files, and the error messages for invalid input.
 
 use flashdns_core::{Name, present};
 
@@ -6,8 +6,8 @@ fn apex() -> Name {
     "example.org".parse().unwrap()
 }
 
-/// What `text` is printed as, or the error's message.
-fn again(rtype: &str, text: &str) -> String {
+/// Parses and reformats `text`. Returns the error message if it is invalid.
+fn reformat(rtype: &str, text: &str) -> String {
     let rtype = present::parse_type(rtype).unwrap();
     match present::parse_data(rtype, text, &apex()) {
         Ok(data) => present::data_text(rtype, &data),
@@ -16,8 +16,8 @@ fn again(rtype: &str, text: &str) -> String {
 }
 
 #[test]
-fn data_is_printed_in_one_form_however_it_was_written() {
-    for (rtype, text, printed) in [
+fn rdata_is_formatted_canonically() {
+    for (rtype, text, expected) in [
         ("A", "192.0.2.1", "192.0.2.1"),
         ("A", r"\# 4 C0 00 0201", "192.0.2.1"),
         ("AAAA", "2001:DB8:0::1", "2001:db8::1"),
@@ -64,23 +64,24 @@ fn data_is_printed_in_one_form_however_it_was_written() {
         ("URI", "10 1 https://example.net/a;b", r#"10 1 "https://example.net/a;b""#),
         ("NAPTR", r#"100 10 "S" "SIP+D2U" "" _sip"#, r#"100 10 "S" "SIP+D2U" "" _sip.example.org."#),
     ] {
-        assert_eq!(again(rtype, text), printed, "{rtype} {text}");
+        assert_eq!(reformat(rtype, text), expected, "{rtype} {text}");
     }
 }
 
 #[test]
-fn long_text_is_cut_into_strings() {
-    let (long, full) = ("x".repeat(300), "x".repeat(255));
-    let printed = format!("\"{full}\" \"{}\"", "x".repeat(45));
-    assert_eq!(again("TXT", &long), printed);
-    assert_eq!(again("TXT", &format!("\"{long}\"")), printed);
-    assert_eq!(again("TXT", &format!("\"{full}\"")), format!("\"{full}\""));
+fn long_text_is_split_into_strings() {
+    let long = "x".repeat(300);
+    let full = "x".repeat(255);
+    let expected = format!("\"{full}\" \"{}\"", "x".repeat(45));
+    assert_eq!(reformat("TXT", &long), expected);
+    assert_eq!(reformat("TXT", &format!("\"{long}\"")), expected);
+    assert_eq!(reformat("TXT", &format!("\"{full}\"")), format!("\"{full}\""));
     let escaped = r"\200".repeat(256);
-    assert_eq!(again("TXT", &escaped), format!("\"{}\" \"\\200\"", r"\200".repeat(255)));
+    assert_eq!(reformat("TXT", &escaped), format!("\"{}\" \"\\200\"", r"\200".repeat(255)));
 }
 
 #[test]
-fn wrong_data_is_told_what_would_be_right() {
+fn rdata_errors_state_expected_syntax() {
     for (rtype, text, message) in [
         (
             "A",
@@ -107,13 +108,13 @@ fn wrong_data_is_told_what_would_be_right() {
         ("HTTPS", "1 . port=1 port=2", "appears twice"),
         ("TYPE65534", "abc", r"or \# LENGTH HEX (RFC 3597)"),
     ] {
-        let found = again(rtype, text);
-        assert!(found.contains(message), "{rtype} {text}: {found}");
+        let actual = reformat(rtype, text);
+        assert!(actual.contains(message), "{rtype} {text}: {actual}");
     }
 }
 
 #[test]
-fn type_is_read_by_name_or_number_and_shown_by_name() {
+fn type_parses_from_mnemonic_or_number() {
     for (text, name) in
         [("a", "A"), ("Aaaa", "AAAA"), ("TYPE1", "A"), ("type65534", "TYPE65534"), ("HTTPS", "HTTPS")]
     {
@@ -129,13 +130,13 @@ fn type_is_read_by_name_or_number_and_shown_by_name() {
         ("OPT", "cannot be in a zone"),
         ("TYPE0", "cannot be in a zone"),
     ] {
-        let found = present::parse_type(text).unwrap_err().to_string();
-        assert!(found.contains(message), "{text}: {found}");
+        let actual = present::parse_type(text).unwrap_err().to_string();
+        assert!(actual.contains(message), "{text}: {actual}");
     }
 }
 
-/// The zone file as it is exported, or the error's message.
-fn file(text: &str) -> String {
+/// Parses and re-exports a zone file. Returns the error message if it is invalid.
+fn reformat_file(text: &str) -> String {
     match present::parse_file(text, &apex()) {
         Ok(file) => file.sets.iter().map(present::set_lines).collect::<String>().replace('\t', " "),
         Err(error) => error.to_string(),
@@ -143,7 +144,7 @@ fn file(text: &str) -> String {
 }
 
 #[test]
-fn zone_file_is_read_with_all_its_abbreviations() {
+fn zone_file_shorthands_are_parsed() {
     let text = "; a comment\n$TTL 60\n@ 3600 IN SOA ns host (\n 1 ; serial\n 2 3 4 5 )\n NS ns\nwww IN 30 A 192.0.2.1\n\
                 $ORIGIN sub\n@ A 192.0.2.2\nx MX 10 @\ny.other.example.org. TXT a\\;b \"c;d\"";
     let expected = "example.org. 60 IN NS ns.example.org.\n\
@@ -152,20 +153,20 @@ fn zone_file_is_read_with_all_its_abbreviations() {
                     sub.example.org. 60 IN A 192.0.2.2\n\
                     x.sub.example.org. 60 IN MX 10 sub.example.org.\n\
                     www.example.org. 30 IN A 192.0.2.1\n";
-    assert_eq!(file(text), expected);
+    assert_eq!(reformat_file(text), expected);
 }
 
 #[test]
-fn equal_records_are_one_and_the_lowest_ttl_holds() {
+fn duplicates_are_merged_and_lowest_ttl_wins() {
     let text = "a 30 CNAME X\nA 20 CNAME x\nb 9 A 192.0.2.1\nb 5 A 192.0.2.2\nB 7 A 192.0.2.1\n";
     let expected = "a.example.org. 20 IN CNAME X.example.org.\nb.example.org. 5 IN A 192.0.2.1\n\
                     b.example.org. 5 IN A 192.0.2.2\n";
-    assert_eq!(file(text), expected);
+    assert_eq!(reformat_file(text), expected);
     assert_eq!(present::parse_file(text, &apex()).unwrap().records, 3);
 }
 
 #[test]
-fn wrong_zone_file_is_told_the_line_and_what_would_be_right() {
+fn zone_file_errors_state_line_and_expected_syntax() {
     for (text, message) in [
         ("a A 192.0.2.1\n$GENERATE 9-1 h$ A 192.0.2.$\n", "line 2: invalid range \"9-1\""),
         ("$GENERATE 1-300000 h$ A 192.0.2.1\n", "line 1: $GENERATE produces more than 262144 records"),
@@ -193,8 +194,8 @@ fn wrong_zone_file_is_told_the_line_and_what_would_be_right() {
         ("a TXT x\\\n", "line 1: a backslash ends the line"),
         (" A 192.0.2.1\n", "the first record has no owner name"),
     ] {
-        let found = file(text);
-        assert!(found.contains(message), "{text}: {found}");
+        let actual = reformat_file(text);
+        assert!(actual.contains(message), "{text}: {actual}");
     }
 }
 
@@ -215,11 +216,11 @@ fn name_is_relative_to_its_origin_unless_it_ends_with_a_dot() {
         ("a b", Err("must be written as an escape")),
         ("b\u{fc}cher", Err("xn--")),
     ] {
-        let found =
+        let actual =
             Name::parse_in(text, &apex()).map(|name| name.to_string()).map_err(|error| error.to_string());
         match expected {
-            Ok(name) => assert_eq!(found.as_deref(), Ok(name)),
-            Err(part) => assert!(found.clone().unwrap_err().contains(part), "{text}: {found:?}"),
+            Ok(name) => assert_eq!(actual.as_deref(), Ok(name)),
+            Err(part) => assert!(actual.clone().unwrap_err().contains(part), "{text}: {actual:?}"),
         }
     }
     assert!(Name::parse(&"a".repeat(64)).is_err());

@@ -1,4 +1,4 @@
-//! The rules of RFC 2136, and the limits of keys.
+//! Dynamic update semantics (RFC 2136) and per-key grants.
 
 use flashdns_core::{
     Name,
@@ -34,7 +34,8 @@ fn update(grant: &Grant, prerequisites: &str, changes: &str) -> String {
     let zone =
         zone("example", "@ TXT x\nw MX 1 a\nw MX 2 b\nc CNAME w\n_acme.m TXT x\n_acme.m A 192.0.2.1\n");
     let mut message = Message::default();
-    (message.answers, message.authority) = (records(prerequisites), records(changes));
+    message.answers = records(prerequisites);
+    message.authority = records(changes);
     match evaluate(zone.name(), zone.rrsets().collect(), &message, grant) {
         Ok(sets) => {
             sets.iter().map(|set| format!("{}={};", present::type_name(set.rtype), set.data.len())).collect()
@@ -44,7 +45,7 @@ fn update(grant: &Grant, prerequisites: &str, changes: &str) -> String {
 }
 
 #[test]
-fn prerequisites_decide_whether_anything_changes() {
+fn failed_prerequisite_rejects_update() {
     for (prerequisites, expected) in [
         ("W ANY ANY, w ANY MX, w NONE A, m NONE ANY, w IN MX 2 B, w IN MX 1 a", "TXT=1;"),
         ("m ANY ANY", "NxDomain"),

@@ -1,8 +1,8 @@
-//! Which zones are refused, which only get a note, and what the compiler itself refuses.
+//! Zone validation errors, warnings and compilation errors.
 
 use flashdns_core::{Change, Name, RrSet, Zone, present, validate};
 
-use crate::ask::{HEAD, zone};
+use crate::ask::{ZONE_HEADER, zone};
 
 fn apex() -> Name {
     "example".parse().unwrap()
@@ -12,16 +12,16 @@ fn sets(text: &str) -> Vec<RrSet> {
     present::parse_file(text, &apex()).unwrap().sets
 }
 
-/// Whether the zone of [`HEAD`] and `text` is accepted, or the message.
-fn verdict(text: &str) -> String {
-    match validate::zone(&apex(), &sets(&format!("{HEAD}{text}"))) {
+/// Validates the zone made of [`ZONE_HEADER`] and `text`. Returns "accepted" or the error message.
+fn validate_zone(text: &str) -> String {
+    match validate::zone(&apex(), &sets(&format!("{ZONE_HEADER}{text}"))) {
         Ok(()) => "accepted".to_owned(),
         Err(error) => error.to_string(),
     }
 }
 
 #[test]
-fn zones_that_make_sense_are_accepted() {
+fn valid_zones_are_accepted() {
     for text in [
         "",
         "www A 192.0.2.1\n*.x TXT w\na.*.x TXT w\n",
@@ -30,12 +30,12 @@ fn zones_that_make_sense_are_accepted() {
         "d DNAME org.\nd A 192.0.2.1\nda A 192.0.2.1\n",
         "a 2147483647 A 192.0.2.1\nb 0 A 192.0.2.1\n",
     ] {
-        assert_eq!(verdict(text), "accepted", "{text}");
+        assert_eq!(validate_zone(text), "accepted", "{text}");
     }
 }
 
 #[test]
-fn broken_rules_are_told_with_what_would_be_accepted() {
+fn rule_errors_explain_the_violation() {
     for (text, message) in [
         ("a CNAME b\na A 192.0.2.1\n", "a.example. CNAME: cannot coexist with A at the same name"),
         ("@ CNAME b\n", "example. CNAME: cannot coexist with NS at the zone apex"),
@@ -48,38 +48,38 @@ fn broken_rules_are_told_with_what_would_be_accepted() {
         ("*.a DNAME b.\n", "*.a.example. DNAME: a wildcard cannot have this type"),
         ("d DNAME org.\nx.y.d A 192.0.2.1\n", "x.y.d.example. A: is below the DNAME of d.example."),
     ] {
-        assert!(verdict(text).starts_with(message), "{text}: {}", verdict(text));
+        assert!(validate_zone(text).starts_with(message), "{text}: {}", validate_zone(text));
     }
 }
 
 #[test]
-fn zone_without_soa_or_name_servers_is_none() {
-    let missing = |text: &str| validate::zone(&apex(), &sets(text)).unwrap_err().to_string();
-    assert_eq!(missing("@ 1 NS ns\n"), "example.: no SOA record at the zone apex");
+fn zone_without_soa_or_ns_is_rejected() {
+    let error_for = |text: &str| validate::zone(&apex(), &sets(text)).unwrap_err().to_string();
+    assert_eq!(error_for("@ 1 NS ns\n"), "example.: no SOA record at the zone apex");
     let soa = "@ 1 SOA ns host 1 2 3 4 5\nsub NS ns\n";
-    assert_eq!(missing(soa), "example.: no NS record at the zone apex");
+    assert_eq!(error_for(soa), "example.: no NS record at the zone apex");
 }
 
 #[test]
-fn record_set_alone_is_checked() {
-    let good =
+fn single_record_set_is_validated() {
+    let valid =
         RrSet { owner: "a.example".parse().unwrap(), rtype: 1, ttl: 1, data: vec![Box::new([1, 2, 3, 4])] };
-    let refused = |change: &dyn Fn(&mut RrSet)| {
-        let mut set = good.clone();
+    let error_for = |change: &dyn Fn(&mut RrSet)| {
+        let mut set = valid.clone();
         change(&mut set);
         validate::record_set(&apex(), &set).unwrap_err().to_string()
     };
-    assert!(validate::record_set(&apex(), &good).is_ok());
-    let twice = refused(&|set| set.data.push(set.data[0].clone()));
-    assert_eq!(twice, "a.example. A: 1.2.3.4 appears twice");
-    assert!(refused(&|set| set.data.clear()).contains("0 records; expected 1 to 4000"));
-    assert!(refused(&|set| set.data = vec![Box::new([1])]).contains(r"\# 1 01 is invalid for this type"));
-    assert!(refused(&|set| set.owner = "a.other".parse().unwrap()).contains("is not in zone example."));
-    assert!(refused(&|set| set.rtype = 255).contains("cannot be in a zone"));
+    assert!(validate::record_set(&apex(), &valid).is_ok());
+    let duplicate_error = error_for(&|set| set.data.push(set.data[0].clone()));
+    assert_eq!(duplicate_error, "a.example. A: 1.2.3.4 appears twice");
+    assert!(error_for(&|set| set.data.clear()).contains("0 records; expected 1 to 4000"));
+    assert!(error_for(&|set| set.data = vec![Box::new([1])]).contains(r"\# 1 01 is invalid for this type"));
+    assert!(error_for(&|set| set.owner = "a.other".parse().unwrap()).contains("is not in zone example."));
+    assert!(error_for(&|set| set.rtype = 255).contains("cannot be in a zone"));
 }
 
 #[test]
-fn names_that_differ_in_case_only_are_the_same_record() {
+fn duplicate_detection_ignores_name_case() {
     let data = |text| present::parse_data(2, text, &apex()).unwrap();
     let set = RrSet { owner: apex(), rtype: 2, ttl: 1, data: vec![data("NS"), data("ns")] };
     assert!(
@@ -87,13 +87,13 @@ fn names_that_differ_in_case_only_are_the_same_record() {
     );
 }
 
-/// The notes of the zone of [`HEAD`] and `text`.
+/// The warnings for the zone made of [`ZONE_HEADER`] and `text`.
 fn notes(text: &str) -> Vec<String> {
     validate::notes(&zone("example", text)).iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn odd_zones_get_notes() {
+fn likely_mistakes_get_notes() {
     assert_eq!(notes("sub NS ns.sub\nns.sub A 192.0.2.1\nsub DS 1 13 2 00\n@ MX 1 out.org.\n"), [""; 0]);
     assert_eq!(
         notes("a CNAME x.d\nd DNAME out.org.\nb CNAME x.w\n*.w A 192.0.2.1\nc CNAME x.s\ns NS out.org.\n"),
@@ -140,7 +140,7 @@ fn odd_zones_get_notes() {
 }
 
 #[test]
-fn changed_sets_alone_are_looked_at() {
+fn notes_on_checks_only_given_sets() {
     let zone = zone("example", "@ MX 1 lost\nsub NS out.org.\nx.sub TXT no\nns2.sub A 192.0.2.1\n");
     let notes = |owner: &str, rtype| {
         validate::notes_on(&zone, [(&owner.parse().unwrap(), rtype)])
@@ -157,47 +157,47 @@ fn changed_sets_alone_are_looked_at() {
 }
 
 #[test]
-fn name_that_may_be_meant_whole_is_told_as_it_was_completed() {
+fn ambiguous_relative_owner_gets_note() {
     let zone = zone("example", "www A 192.0.2.1\n");
-    let told = |typed: &str| {
-        let owner = present::typed_owner(typed, &apex()).unwrap();
-        validate::completed(&zone, typed, &owner).map(|note| note.to_string())
+    let note_for = |input: &str| {
+        let owner = present::typed_owner(input, &apex()).unwrap();
+        validate::relative_owner_note(&zone, input, &owner).map(|note| note.to_string())
     };
     assert_eq!(
-        told("www.else.test").as_deref(),
+        note_for("www.else.test").as_deref(),
         Some("www.else.test. was read as www.else.test.example., relative to the zone")
     );
-    for clear in ["a", "@", "a.example", "a.example.", "a.www", "_sip._tcp", "*"] {
-        assert_eq!(told(clear), None, "{clear}");
+    for unambiguous in ["a", "@", "a.example", "a.example.", "a.www", "_sip._tcp", "*"] {
+        assert_eq!(note_for(unambiguous), None, "{unambiguous}");
     }
 }
 
 #[test]
-fn nothing_new_goes_below_a_dname() {
+fn changes_cannot_put_names_below_dname() {
     let zone = zone("example", "x.old A 192.0.2.1\nd DNAME out.org.\nb.was A 192.0.2.1\n");
     let put = |owner: &str, rtype: &str, data: &str| {
         let rtype = present::parse_type(rtype).unwrap();
         let data = vec![present::parse_data(rtype, data, &apex()).unwrap()];
         Change::Put(RrSet { owner: owner.parse().unwrap(), rtype, ttl: 1, data })
     };
-    let verdict = |changes: &[Change]| {
+    let check = |changes: &[Change]| {
         let after = zone.with_changes(changes).unwrap();
         validate::below_dname(&zone, &after, changes).map_err(|error| error.to_string())
     };
     assert!(
-        verdict(&[put("old.example", "DNAME", "out.org.")])
+        check(&[put("old.example", "DNAME", "out.org.")])
             .unwrap_err()
             .contains("would hide the names below it")
     );
     assert!(
-        verdict(&[put("a.b.d.example", "A", "192.0.2.1")])
+        check(&[put("a.b.d.example", "A", "192.0.2.1")])
             .unwrap_err()
             .contains("is below the DNAME of d.example.")
     );
-    let gone = Change::Delete { owner: "x.old.example".parse().unwrap(), rtype: 1 };
-    assert_eq!(verdict(&[gone, put("old.example", "DNAME", "out.org.")]), Ok(()));
+    let delete = Change::Delete { owner: "x.old.example".parse().unwrap(), rtype: 1 };
+    assert_eq!(check(&[delete, put("old.example", "DNAME", "out.org.")]), Ok(()));
     assert_eq!(
-        verdict(&[put("d.example", "DNAME", "other.org."), put("dd.example", "A", "192.0.2.1")]),
+        check(&[put("d.example", "DNAME", "other.org."), put("dd.example", "A", "192.0.2.1")]),
         Ok(())
     );
 }
@@ -219,10 +219,10 @@ fn lame_name_servers_are_found() {
 }
 
 #[test]
-fn compiler_refuses_what_cannot_be_served() {
-    let refused = |change: Change| zone("example", "").with_changes(&[change]).unwrap_err().to_string();
+fn compilation_rejects_unservable_sets() {
+    let error_for = |change: Change| zone("example", "").with_changes(&[change]).unwrap_err().to_string();
     let put = |owner: &str, rtype, data: Vec<Box<[u8]>>| {
-        refused(Change::Put(RrSet { owner: owner.parse().unwrap(), rtype, ttl: 1, data }))
+        error_for(Change::Put(RrSet { owner: owner.parse().unwrap(), rtype, ttl: 1, data }))
     };
     assert!(put("a.org", 1, vec![Box::new([1; 4])]).contains("a.org. is not in zone example."));
     assert!(put("a.example", 1, vec![]).contains("is empty"));
@@ -231,7 +231,9 @@ fn compiler_refuses_what_cannot_be_served() {
     assert!(put("a.example", 6, vec![Box::new([])]).contains("at its apex"));
     assert!(put("a.example", 16, vec![vec![0; 65_500].into()]).contains("larger than a message"));
     let delete = Change::Delete { owner: apex(), rtype: 6 };
-    assert!(refused(delete).contains("no SOA record at the apex"));
-    let twice = [sets(HEAD), sets("ns 1 A 192.0.2.1\n")].concat();
-    assert!(Zone::compile(apex(), twice).unwrap_err().to_string().contains("two record sets of type 1"));
+    assert!(error_for(delete).contains("no SOA record at the apex"));
+    let duplicate_sets = [sets(ZONE_HEADER), sets("ns 1 A 192.0.2.1\n")].concat();
+    assert!(
+        Zone::compile(apex(), duplicate_sets).unwrap_err().to_string().contains("two record sets of type 1")
+    );
 }

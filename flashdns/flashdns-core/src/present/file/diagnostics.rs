@@ -3,151 +3,151 @@
 use super::{FILE_BYTES_MAX, FILE_RECORDS_MAX};
 use crate::{Name, present::field::Reason};
 
-/// Notes of one file; of the others it is told how many there are.
+/// Maximum number of notes listed per file. Further notes are only counted.
 const NOTES_MAX: usize = 50;
 
-/// Why a text is no zone file. Lines count from 1.
+/// An error from parsing a zone file. Line numbers start at 1.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    /// It is too large to be read.
+    /// The file exceeds the size limit.
     #[error("the zone file has {found} bytes; expected at most {FILE_BYTES_MAX}")]
     TooLarge {
-        /// Bytes.
+        /// The size in bytes.
         found: usize,
     },
-    /// It is something else.
+    /// The file is binary or in another format.
     #[error("the file {reason}")]
     NotText {
-        /// What it is.
+        /// A description of the detected format.
         reason: &'static str,
     },
-    /// It has too many records.
+    /// The file has too many records.
     #[error("line {line}: more than {FILE_RECORDS_MAX} records, which is the limit")]
     TooMany {
-        /// Where.
+        /// The line number.
         line: usize,
     },
-    /// It cannot be read on from here.
+    /// The file has a syntax error.
     #[error("line {line}: {reason}")]
     Syntax {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// What is wrong, and what would be accepted.
+        /// The problem and the expected syntax.
         reason: String,
     },
-    /// Somebody took the wrong file, or typed another name.
+    /// The file's SOA belongs to a different zone.
     #[error("line {line}: the file is for zone {found}, not {zone}")]
     OtherZone {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// The zone whose start of authority is there.
+        /// The owner of the file's SOA.
         found: Name,
-        /// The zone that it was to be of.
+        /// The zone being imported.
         zone: Name,
     },
-    /// The data is not of its type.
+    /// A record's data is invalid for its type.
     #[error("line {line}: {owner} {rtype}: {reason}; expected {accepted}")]
     Data {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The record's owner.
         owner: Name,
         /// The type's name.
         rtype: String,
-        /// What is wrong with it.
+        /// The reason why the data is invalid.
         reason: Reason,
-        /// What would be right.
+        /// A description of the expected syntax.
         accepted: &'static str,
     },
-    /// The server opens no files.
+    /// An `$INCLUDE` names a file that the caller did not supply. The server never opens files itself.
     #[error(
         "line {line}: $INCLUDE {name}: the file is not in the request; use photon dns zone import, or inline its contents"
     )]
     NotIncluded {
-        /// Where.
+        /// The line number.
         line: usize,
-        /// The file, as it is called there.
+        /// The file name in the directive.
         name: String,
     },
-    /// Something is wrong in a file that was included.
+    /// An included file has an error.
     #[error("{name}: {error}")]
     Inside {
-        /// The file.
+        /// The name of the included file.
         name: String,
-        /// What is wrong there.
+        /// The error in that file.
         error: Box<FileError>,
     },
 }
 
-/// Something that was left out, or read otherwise than it is written.
+/// A warning about input that was skipped or reinterpreted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FileNote {
-    /// Other servers leave such data out as well.
+    /// An out-of-zone record was skipped, as other name servers do.
     #[error("line {line}: {owner} is outside the zone and was skipped")]
     OutOfZone {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The record's owner.
         owner: Name,
     },
-    /// As in Cloudflare's exports.
+    /// The zone name lacks its trailing dot, as in Cloudflare's exports.
     #[error("line {line}: {zone} has no final dot and was read as the zone apex")]
     NoDot {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The zone.
         zone: Name,
     },
-    /// As in GoDaddy's exports.
+    /// An owner ends in `.@`, as in GoDaddy's exports.
     #[error("line {line}: {owner}: '@' means the zone apex only on its own; remove the '.@'")]
     AtSign {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The record's owner.
         owner: Name,
     },
-    /// As Route 53 writes a wildcard.
+    /// An owner starts with `\052`, Route 53's octal escape for a wildcard.
     #[error("line {line}: {owner}: \\052 is the digit 4 in a zone file; if a wildcard is meant, write *")]
     Octal {
-        /// Where.
+        /// The line number.
         line: usize,
         /// The record's owner.
         owner: Name,
     },
-    /// Only servers of Windows know it.
+    /// A Windows-specific WINS record was skipped.
     #[error("line {line}: a WINS record was skipped; only Windows DNS supports it")]
     Wins {
-        /// Where.
+        /// The line number.
         line: usize,
     },
-    /// Cloudflare's "automatic".
+    /// Cloudflare's "automatic" TTL of 1 was replaced with 300 seconds.
     #[error("TTL 1 means automatic at Cloudflare and became 300 seconds; affected records: {records}")]
     AutomaticTtl {
-        /// How many.
+        /// Number of affected records.
         records: usize,
     },
-    /// As in GoDaddy's older exports.
+    /// Host names without a trailing dot were read as absolute, as GoDaddy's older exports require.
     #[error(
         "host names without a final dot were read as fully qualified, as usual in GoDaddy exports; affected records: \
          {records}"
     )]
     Undotted {
-        /// How many.
+        /// Number of affected records.
         records: usize,
     },
-    /// There are too many notes.
+    /// Further notes were omitted.
     #[error("{notes} more notes of this kind are not shown")]
     More {
-        /// How many.
+        /// Number of omitted notes.
         notes: usize,
     },
 }
 
-/// Notes as they are made.
+/// Collects notes during parsing.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     notes: Vec<FileNote>,
-    more: usize,
+    omitted: usize,
     pub(super) automatic_ttls: usize,
     pub(super) undotted: usize,
 }
@@ -157,15 +157,15 @@ impl Notes {
         if self.notes.len() < NOTES_MAX {
             self.notes.push(note);
         } else {
-            self.more += 1;
+            self.omitted += 1;
         }
     }
 
     pub(super) fn finish(self) -> Vec<FileNote> {
-        let Notes { mut notes, more, automatic_ttls, undotted } = self;
+        let Notes { mut notes, omitted, automatic_ttls, undotted } = self;
         notes.extend((automatic_ttls > 0).then_some(FileNote::AutomaticTtl { records: automatic_ttls }));
         notes.extend((undotted > 0).then_some(FileNote::Undotted { records: undotted }));
-        notes.extend((more > 0).then_some(FileNote::More { notes: more }));
+        notes.extend((omitted > 0).then_some(FileNote::More { notes: omitted }));
         notes
     }
 }

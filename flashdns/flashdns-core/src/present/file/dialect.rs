@@ -1,31 +1,31 @@
-//! Providers whose exports mean something else than other name servers read in them. The comments at the beginning of a file
-//! tell who wrote it.
+//! Detects providers whose exports deviate from standard zone file semantics, from the comments at the start
+//! of the file.
 
-/// Who wrote a file, if that matters.
+/// The provider-specific conventions of a zone file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Nobody in particular: what is written holds.
+    /// Standard semantics.
     #[default]
     Standard,
-    /// A TTL of 1 is automatic.
+    /// A TTL of 1 means "automatic".
     Cloudflare,
-    /// Hosts in record data are whole, though exports of older years have no final dot there.
+    /// Host names in RDATA are absolute, although older exports omit the trailing dot.
     GoDaddy,
 }
 
-/// How much of a file is looked at.
+/// Number of leading bytes that are searched for a marker.
 const HEAD_BYTES: usize = 16 << 10;
 
-const MARKS: [(&[u8], Dialect); 3] = [
+const MARKERS: [(&[u8], Dialect); 3] = [
     (b";; Domain:", Dialect::Cloudflare),
     (b"cf_tags=cf-proxied:", Dialect::Cloudflare),
     (b"; Exported (y-m-d hh:mm:ss):", Dialect::GoDaddy),
 ];
 
 impl Dialect {
-    pub(super) fn of(text: &[u8]) -> Dialect {
+    pub(super) fn detect(text: &[u8]) -> Dialect {
         let head = text.get(..HEAD_BYTES).unwrap_or(text);
-        let has = |mark: &[u8]| head.windows(mark.len()).any(|part| part == mark);
-        MARKS.iter().find(|(mark, _)| has(mark)).map(|(_, dialect)| *dialect).unwrap_or_default()
+        let contains = |marker: &[u8]| head.windows(marker.len()).any(|part| part == marker);
+        MARKERS.iter().find(|(marker, _)| contains(marker)).map(|(_, dialect)| *dialect).unwrap_or_default()
     }
 }
