@@ -1,67 +1,69 @@
-//! Decides what of a zone file becomes the zone's. Pure: what the zone has comes in as an argument.
+//! Selects which records of an imported zone file go into the zone. The module is pure: the zone's current
+//! apex records are an argument.
 //!
-//! Files come from other providers. Their start of authority and name servers are the provider's, who will not answer
-//! for the zone any more; their signatures are void once a record changes, and this server makes none. What is left
-//! out is told, each kind in one sentence.
+//! Files often come from other providers. Their SOA and NS records name servers that will no longer serve the
+//! zone, and their signatures become invalid as soon as a record changes. Each kind of skipped record is
+//! reported in one note.
 
 use std::collections::BTreeSet;
 
 use flashdns_core::{Name, RrSet, present, rtype};
 
-/// RRSIG, NSEC, NSEC3, NSEC3PARAM and their forerunners: a zone with one of them is signed.
-const SIGNING: [u16; 6] = [rtype::RRSIG, rtype::NSEC, 50, 51, 24, 30];
-/// Of no use at the zone's own name without signatures: DNSKEY, CDS, CDNSKEY, ZONEMD.
-const SIGNING_AT_APEX: [u16; 4] = [rtype::DNSKEY, 59, 60, 63];
+/// RRSIG, NSEC, NSEC3, NSEC3PARAM and the obsolete SIG and NXT. A zone with any of them is signed.
+const DNSSEC_TYPES: [u16; 6] = [rtype::RRSIG, rtype::NSEC, 50, 51, 24, 30];
+/// Apex types that are useless without their signatures: DNSKEY, CDS, CDNSKEY and ZONEMD.
+const DNSSEC_APEX_TYPES: [u16; 4] = [rtype::DNSKEY, 59, 60, 63];
 
-/// Whose start of authority and name servers the zone has afterwards.
+/// The source of the zone's SOA and apex NS records after an import.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Apex {
-    /// The file's, unless another provider wrote them into it.
+    /// Use the file's records, unless they belong to another provider.
     #[default]
     Auto,
-    /// The zone's.
+    /// Keep the zone's current records.
     Zone,
-    /// The file's.
+    /// Use the file's records.
     File,
 }
 
-/// What the zone has at its own name.
+/// A zone's current SOA and apex NS sets.
 #[derive(Debug, Clone)]
 pub(crate) struct ApexRecords {
     pub(crate) soa: RrSet,
     pub(crate) servers: RrSet,
 }
 
-/// What the zone will have.
+/// The zone's contents after the import.
 #[derive(Debug)]
-pub(crate) struct Adopted {
-    /// All record sets, those that it keeps among them.
+pub(crate) struct AdoptedZone {
+    /// All record sets, including any retained apex records.
     pub(crate) sets: Vec<RrSet>,
-    /// Whether it keeps its start of authority and its name servers.
+    /// Whether the zone keeps its current SOA and NS records.
     pub(crate) keeps_apex: bool,
-    /// What the person has to know.
+    /// Warnings for the user.
     pub(crate) notes: Vec<String>,
 }
 
-/// Why a file is no zone, whatever is in it.
+/// The reason why a file that parses cannot be imported.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AdoptError {
-    /// What a failed export leaves behind would empty the zone.
+    /// The file has no records for the zone. Importing it, for example after a failed export, would empty the
+    /// zone.
     #[error("the file has no records of {zone}")]
     Empty {
         /// The zone.
         zone: Name,
     },
-    /// An import replaces a zone; with some records only, all others would go.
+    /// The file looks like a fragment. An import replaces the zone, so it would delete all other records.
     #[error(
         "the file has no SOA and no NS record of {zone}, so it looks incomplete, and an import replaces all records; use \
          --keep-apex to replace all but the SOA and NS records, or add records with photon dns record create"
     )]
-    Part {
+    Incomplete {
         /// The zone.
         zone: Name,
     },
-    /// There is nothing that could be kept.
+    /// The caller wants to keep the apex records, but the zone does not exist.
     #[error(
         "zone {zone} does not exist, so it has no SOA and NS records to keep; create it first: photon dns zone create"
     )]
@@ -69,7 +71,7 @@ pub(crate) enum AdoptError {
         /// The zone.
         zone: Name,
     },
-    /// There is no zone without them.
+    /// The file lacks the required SOA or NS record.
     #[error(
         "the file has no {missing} record of {zone}; add it, or create the zone first and import with --keep-apex"
     )]
@@ -81,70 +83,69 @@ pub(crate) enum AdoptError {
     },
 }
 
-/// Decides what of `file` becomes the zone's, of which `standing` is what it has now, if it is there.
-///
-/// # Errors
-/// [`AdoptError`].
+/// Selects the record sets to import from `file`. `current` holds the zone's apex records, or is `None` for a
+/// new zone.
 pub(crate) fn adopt(
     zone: &Name,
     file: present::ZoneFile,
     apex: Apex,
-    standing: Option<&ApexRecords>,
-) -> Result<Adopted, AdoptError> {
+    current: Option<&ApexRecords>,
+) -> Result<AdoptedZone, AdoptError> {
     if file.sets.is_empty() {
         return Err(AdoptError::Empty { zone: zone.clone() });
     }
     let mut notes: Vec<String> = file.notes.iter().map(ToString::to_string).collect();
     let mut sets = file.sets;
-    notes.extend(without_signatures(zone, &mut sets));
-    notes.extend(without_redirected(&mut sets));
-    let of_apex = |rtype| sets.iter().find(|set| set.rtype == rtype && set.owner == *zone);
-    let (soa, servers) = (of_apex(rtype::SOA), of_apex(rtype::NS));
-    let keeps = keeps_apex(zone, (soa, servers), apex, standing)?;
-    let Some(standing) = standing.filter(|_| keeps) else {
-        notes.extend(standing.is_none().then(|| foreign(zone, servers)).flatten());
-        return Ok(Adopted { sets, keeps_apex: false, notes });
+    notes.extend(strip_dnssec(zone, &mut sets));
+    notes.extend(strip_below_dname(&mut sets));
+    let apex_set = |rtype| sets.iter().find(|set| set.rtype == rtype && set.owner == *zone);
+    let soa = apex_set(rtype::SOA);
+    let servers = apex_set(rtype::NS);
+    let keep_current = keeps_apex(zone, (soa, servers), apex, current)?;
+    let Some(current) = current.filter(|_| keep_current) else {
+        notes.extend(current.is_none().then(|| foreign_servers_note(zone, servers)).flatten());
+        return Ok(AdoptedZone { sets, keeps_apex: false, notes });
     };
     if apex == Apex::Auto {
-        notes.extend(left_out(soa, servers, standing));
+        notes.extend(skipped_apex_note(soa, servers, current));
     }
     sets.retain(|set| set.owner != *zone || !matches!(set.rtype, rtype::SOA | rtype::NS));
-    sets.extend([standing.soa.clone(), standing.servers.clone()]);
-    Ok(Adopted { sets, keeps_apex: true, notes })
+    sets.extend([current.soa.clone(), current.servers.clone()]);
+    Ok(AdoptedZone { sets, keeps_apex: true, notes })
 }
 
-/// What becomes of the file's start of authority and name servers where the zone keeps its own.
-fn left_out(soa: Option<&RrSet>, servers: Option<&RrSet>, standing: &ApexRecords) -> Option<String> {
-    let ours = names(&standing.servers);
-    if let Some(theirs) = servers.map(names) {
+/// Returns a note that the file's SOA and NS records were skipped in favour of the zone's own.
+fn skipped_apex_note(soa: Option<&RrSet>, servers: Option<&RrSet>, current: &ApexRecords) -> Option<String> {
+    let zone_servers = format_hosts(&current.servers);
+    if let Some(file_servers) = servers.map(format_hosts) {
         return Some(format!(
-            "the file's SOA and NS records ({theirs}) are another provider's and were skipped; the zone keeps its own \
-             ({ours}). To take the file's: --replace-apex"
+            "the file's SOA and NS records ({file_servers}) are another provider's and were skipped; the zone keeps its own \
+             ({zone_servers}). To take the file's: --replace-apex"
         ));
     }
     soa.map(|_| {
-        format!("the file has an SOA but no NS records of the zone, which therefore keeps its own ({ours})")
+        format!("the file has an SOA but no NS records of the zone, which therefore keeps its own ({zone_servers})")
     })
 }
 
-/// Whether the zone keeps its start of authority and its name servers.
+/// Whether the zone keeps its current SOA and NS records.
 fn keeps_apex(
     zone: &Name,
     (soa, servers): (Option<&RrSet>, Option<&RrSet>),
     apex: Apex,
-    standing: Option<&ApexRecords>,
+    current: Option<&ApexRecords>,
 ) -> Result<bool, AdoptError> {
     let zone = || zone.clone();
-    match (apex, standing) {
+    match (apex, current) {
         (Apex::Zone, None) => return Err(AdoptError::NothingToKeep { zone: zone() }),
         (Apex::Zone, Some(_)) => return Ok(true),
         (Apex::Auto, Some(_)) if soa.is_none() && servers.is_none() => {
-            return Err(AdoptError::Part { zone: zone() });
+            return Err(AdoptError::Incomplete { zone: zone() });
         }
-        (Apex::Auto, Some(standing)) => {
-            let ours = hosts(&standing.servers);
-            let is_ours = servers.is_some_and(|servers| !hosts(servers).is_disjoint(&ours));
-            return Ok(soa.is_none() || !is_ours);
+        (Apex::Auto, Some(current)) => {
+            let zone_servers = hosts(&current.servers);
+            let shares_server = servers.is_some_and(|servers| !hosts(servers).is_disjoint(&zone_servers));
+            return Ok(soa.is_none() || !shares_server);
         }
         _ => (),
     }
@@ -159,43 +160,45 @@ fn hosts(servers: &RrSet) -> BTreeSet<Name> {
     servers.data.iter().filter_map(|data| Name::from_wire(data).ok()).collect()
 }
 
-fn names(servers: &RrSet) -> String {
+fn format_hosts(servers: &RrSet) -> String {
     let names: Vec<String> = hosts(servers).iter().map(ToString::to_string).collect();
     names.join(", ")
 }
 
-/// A new zone whose name servers are all elsewhere may have been copied with those of its last provider.
-fn foreign(zone: &Name, servers: Option<&RrSet>) -> Option<String> {
+/// Warns if all name servers of a new zone are outside it, since they may be the previous provider's.
+fn foreign_servers_note(zone: &Name, servers: Option<&RrSet>) -> Option<String> {
     let servers = servers.filter(|servers| hosts(servers).iter().all(|host| !host.is_within(zone)))?;
     Some(format!(
         "the zone is new and its name servers are the file's: {}; if they are your last provider's, replace them: photon \
          dns record update {zone} @ NS NAME...",
-        names(servers)
+        format_hosts(servers)
     ))
 }
 
-/// Takes out what only a signed zone needs.
-fn without_signatures(zone: &Name, sets: &mut Vec<RrSet>) -> Option<String> {
-    if !sets.iter().any(|set| SIGNING.contains(&set.rtype)) {
+/// Removes the DNSSEC records of a signed zone, and returns a note about them.
+fn strip_dnssec(zone: &Name, sets: &mut Vec<RrSet>) -> Option<String> {
+    if !sets.iter().any(|set| DNSSEC_TYPES.contains(&set.rtype)) {
         return None;
     }
     let count = |sets: &[RrSet]| sets.iter().map(|set| set.data.len()).sum::<usize>();
-    let before = count(sets);
+    let count_before = count(sets);
     sets.retain(|set| {
-        !SIGNING.contains(&set.rtype) && (set.owner != *zone || !SIGNING_AT_APEX.contains(&set.rtype))
+        !DNSSEC_TYPES.contains(&set.rtype) && (set.owner != *zone || !DNSSEC_APEX_TYPES.contains(&set.rtype))
     });
     Some(format!(
         "the zone was signed with other keys: {} DNSSEC records were skipped. If the parent has a DS record for those \
          keys, remove it and wait for its TTL before delegating {zone} here, or validating resolvers will fail. To sign \
          the zone here: photon dns dnssec enable",
-        before - count(sets)
+        count_before - count(sets)
     ))
 }
 
-/// Takes out what is below a DNAME, which no server ever answers (RFC 6672 §2.4). Sets are in canonical order.
-fn without_redirected(sets: &mut Vec<RrSet>) -> Option<String> {
+/// Removes the sets below a DNAME, which are never served (RFC 6672 §2.4), and returns a note about them.
+/// `sets` must be in canonical order.
+fn strip_below_dname(sets: &mut Vec<RrSet>) -> Option<String> {
     let mut dname: Option<Name> = None;
-    let (mut first, mut count) = (None, 0);
+    let mut first = None;
+    let mut count = 0;
     let dnames: BTreeSet<Name> =
         sets.iter().filter(|set| set.rtype == rtype::DNAME).map(|set| set.owner.clone()).collect();
     if dnames.is_empty() {
@@ -226,21 +229,21 @@ mod tests {
         "example.org".parse().unwrap()
     }
 
-    fn sets(text: &str) -> present::ZoneFile {
+    fn parse_zone_file(text: &str) -> present::ZoneFile {
         present::parse_file(text, &zone()).unwrap()
     }
 
-    const OURS: &str = "@ 60 SOA ns1 h 1 2 3 4 5\n@ 60 NS ns1\n";
-    const THEIRS: &str = "@ 60 SOA a.ns.example. h.ns.example. 1 2 3 4 5\n@ 60 NS a.ns.example.\n";
+    const OWN_APEX: &str = "@ 60 SOA ns1 h 1 2 3 4 5\n@ 60 NS ns1\n";
+    const FOREIGN_APEX: &str = "@ 60 SOA a.ns.example. h.ns.example. 1 2 3 4 5\n@ 60 NS a.ns.example.\n";
 
-    fn standing() -> ApexRecords {
-        let [servers, soa] = <[RrSet; 2]>::try_from(sets(OURS).sets).unwrap();
+    fn current_apex() -> ApexRecords {
+        let [servers, soa] = <[RrSet; 2]>::try_from(parse_zone_file(OWN_APEX).sets).unwrap();
         ApexRecords { soa, servers }
     }
 
-    /// The adopted sets as lines, or why there are none, with the notes.
-    fn adopted(file: &str, apex: Apex, standing: Option<&ApexRecords>) -> (String, String) {
-        match adopt(&zone(), sets(file), apex, standing) {
+    /// Returns the selected sets as zone file lines, and the notes or the error message.
+    fn run_adopt(file: &str, apex: Apex, current: Option<&ApexRecords>) -> (String, String) {
+        match adopt(&zone(), parse_zone_file(file), apex, current) {
             Ok(adopted) => {
                 let lines: String = adopted.sets.iter().map(present::set_lines).collect();
                 (lines.replace('\t', " "), adopted.notes.join("\n"))
@@ -250,59 +253,60 @@ mod tests {
     }
 
     #[test]
-    fn provider_keeps_its_own_soa_and_name_servers_when_the_zone_moves() {
-        let now = standing();
-        let (lines, notes) = adopted(&format!("{THEIRS}www 60 A 192.0.2.1\n"), Apex::Auto, Some(&now));
+    fn foreign_apex_is_skipped_for_existing_zone() {
+        let current = current_apex();
+        let (lines, notes) =
+            run_adopt(&format!("{FOREIGN_APEX}www 60 A 192.0.2.1\n"), Apex::Auto, Some(&current));
         assert!(lines.contains("NS ns1.example.org.") && !lines.contains("ns.example."), "{lines}");
         assert!(notes.contains("another provider's") && notes.contains("a.ns.example."), "{notes}");
-        let (_, notes) = adopted(THEIRS.split_once('\n').unwrap().0, Apex::Auto, Some(&now));
+        let (_, notes) = run_adopt(FOREIGN_APEX.split_once('\n').unwrap().0, Apex::Auto, Some(&current));
         assert!(notes.contains("has an SOA but no NS records"), "{notes}");
-        let (lines, _) = adopted(THEIRS, Apex::File, Some(&now));
+        let (lines, _) = run_adopt(FOREIGN_APEX, Apex::File, Some(&current));
         assert!(lines.contains("NS a.ns.example."), "{lines}");
-        let (lines, notes) = adopted(THEIRS, Apex::Auto, None);
+        let (lines, notes) = run_adopt(FOREIGN_APEX, Apex::Auto, None);
         assert!(lines.contains("NS a.ns.example.") && notes.contains("the zone is new"), "{lines}{notes}");
     }
 
     #[test]
-    fn file_of_the_zone_itself_changes_its_name_servers() {
+    fn file_sharing_a_name_server_replaces_apex() {
         let file = "@ 60 SOA ns1 other 1 2 3 4 5\n@ 60 NS ns1\n@ 60 NS ns2\n";
-        let (lines, notes) = adopted(file, Apex::Auto, Some(&standing()));
+        let (lines, notes) = run_adopt(file, Apex::Auto, Some(&current_apex()));
         assert!(
             lines.contains("NS ns2") && lines.contains("other.example.org.") && notes.is_empty(),
             "{notes}"
         );
-        let (lines, _) = adopted(file, Apex::Zone, Some(&standing()));
+        let (lines, _) = run_adopt(file, Apex::Zone, Some(&current_apex()));
         assert!(!lines.contains("NS ns2") && lines.contains("SOA"), "{lines}");
     }
 
     #[test]
-    fn part_of_a_zone_is_refused_unless_it_is_meant() {
-        let now = standing();
-        let part = "www 60 A 192.0.2.1\n";
-        assert!(adopted(part, Apex::Auto, Some(&now)).1.contains("an import replaces all records"));
-        assert!(adopted(part, Apex::Zone, Some(&now)).0.contains("SOA"));
+    fn partial_file_requires_keep_apex() {
+        let current = current_apex();
+        let fragment = "www 60 A 192.0.2.1\n";
+        assert!(run_adopt(fragment, Apex::Auto, Some(&current)).1.contains("an import replaces all records"));
+        assert!(run_adopt(fragment, Apex::Zone, Some(&current)).0.contains("SOA"));
         for empty in ["", "; nothing\n", "www.other.example. 60 A 192.0.2.1\n"] {
-            assert!(adopted(empty, Apex::Zone, Some(&now)).1.contains("has no records of"), "{empty}");
+            assert!(run_adopt(empty, Apex::Zone, Some(&current)).1.contains("has no records of"), "{empty}");
         }
-        assert!(adopted(part, Apex::Auto, None).1.contains("no SOA record"));
-        assert!(adopted(part, Apex::Zone, None).1.contains("does not exist"));
-        assert!(adopted("@ 60 SOA ns1 h 1 2 3 4 5\n", Apex::Auto, None).1.contains("no NS record"));
+        assert!(run_adopt(fragment, Apex::Auto, None).1.contains("no SOA record"));
+        assert!(run_adopt(fragment, Apex::Zone, None).1.contains("does not exist"));
+        assert!(run_adopt("@ 60 SOA ns1 h 1 2 3 4 5\n", Apex::Auto, None).1.contains("no NS record"));
     }
 
     #[test]
-    fn signed_zone_comes_without_its_signatures_and_the_person_is_told_of_the_ds() {
+    fn dnssec_records_are_stripped_with_ds_warning() {
         let signed = "@ 60 DNSKEY 257 3 13 AAAA\n@ 60 RRSIG NS 13 2 60 20360101000000 20261218015757 1 @ AAAA\n\
                       @ 60 NSEC @ NS\nsub 60 NS ns.sub\nsub 60 DS 1 13 2 00\n";
-        let (lines, notes) = adopted(&format!("{OURS}{signed}"), Apex::Auto, None);
-        assert!(!["DNSKEY", "RRSIG", "NSEC"].iter().any(|gone| lines.contains(gone)), "{lines}");
-        assert!(lines.contains("DS 1 13 2 00"), "that of a delegation stays: {lines}");
+        let (lines, notes) = run_adopt(&format!("{OWN_APEX}{signed}"), Apex::Auto, None);
+        assert!(!["DNSKEY", "RRSIG", "NSEC"].iter().any(|mnemonic| lines.contains(mnemonic)), "{lines}");
+        assert!(lines.contains("DS 1 13 2 00"), "a delegation's DS is kept: {lines}");
         assert!(notes.contains("3 DNSSEC records were skipped") && notes.contains("DS record"), "{notes}");
     }
 
     #[test]
-    fn names_below_a_dname_are_left_out() {
-        let (lines, notes) = adopted(
-            &format!("{OURS}d 60 DNAME x.\nd 60 A 192.0.2.1\na.d 60 A 192.0.2.1\ndd 60 A 192.0.2.1\n"),
+    fn names_below_dname_are_skipped() {
+        let (lines, notes) = run_adopt(
+            &format!("{OWN_APEX}d 60 DNAME x.\nd 60 A 192.0.2.1\na.d 60 A 192.0.2.1\ndd 60 A 192.0.2.1\n"),
             Apex::Auto,
             None,
         );

@@ -1,7 +1,7 @@
-//! The control API: thin gRPC shells over [`crate::editor`]. A request is authorized, validated, carried out,
-//! and answered when the data plane of this process serves it.
+//! The control API: thin gRPC handlers over [`crate::editor`]. A handler authorizes, validates and commits a
+//! request, and responds once this process's data plane serves the change.
 //!
-//! Nothing is decided here, and nothing is read from the data plane but its conditions and what is odd in its zones.
+//! The handlers hold no business logic, and read only zone conditions and warnings from the data plane.
 
 mod changes;
 mod dnssec;
@@ -39,31 +39,31 @@ use crate::{
     text,
 };
 
-/// How long a change waits to be served before it answers all the same; the zone's condition then tells why.
-const SERVED_WITHIN: Duration = Duration::from_secs(1);
+/// How long a handler waits for its change to be served. It then responds anyway, and the zone's condition
+/// gives the reason.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Zone files that are read and written at a time; each may take ten times its size in memory.
-/// Operators have this many, and all members together as many again.
+/// Maximum number of concurrent imports; each may need ten times its file size in memory. Operators share one
+/// pool of this size, and all project members another.
 const IMPORTS_MAX: usize = 2;
 
-/// Bytes of a comment.
 const COMMENT_BYTES_MAX: usize = 1024;
 
 type Reply<T> = Result<Response<T>, Status>;
 
 /// The permits of a running import.
-type ImportTurn = Arc<(Option<OwnedMutexGuard<()>>, OwnedSemaphorePermit)>;
+type ImportPermit = Arc<(Option<OwnedMutexGuard<()>>, OwnedSemaphorePermit)>;
 
-/// What every RPC works with.
+/// The state shared by all RPC handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     pub(crate) editor: Editor,
-    pub(crate) served: ServingStatus,
+    pub(crate) serving_status: ServingStatus,
     responder: Responder,
     directory: Directory,
     secrets: Secrets,
     pub(crate) notifier: Notifier,
-    /// Wakes the sweeper after something was left behind.
+    /// Wakes the sweeper after an operation leaves unreferenced rows.
     pub(crate) sweep: Arc<Notify>,
     imports: Arc<Semaphore>,
     member_imports: Arc<Semaphore>,
@@ -74,11 +74,11 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(primary: Primary, notifier: Notifier, projects: Projects, gate: FeatureGate) -> Api {
-        let Primary { editor, status: served, responder, directory, secrets, .. } = primary;
+        let Primary { editor, status: serving_status, responder, directory, secrets, .. } = primary;
         let imports = Arc::new(Semaphore::new(IMPORTS_MAX));
         Api {
             editor,
-            served,
+            serving_status,
             responder,
             directory,
             secrets,
@@ -108,7 +108,7 @@ impl Api {
         Ok(Api { editor: self.editor.for_member(caller.project()), ..self.clone() })
     }
 
-    /// The zone as the data plane has it, without signatures.
+    /// The zone that the data plane currently serves, without signatures.
     fn served_zone(&self, name: &ZoneName) -> Option<Arc<Zone>> {
         let name = Name::from_wire(&name.wire).ok()?;
         self.directory
@@ -117,29 +117,29 @@ impl Api {
             .or_else(|| self.responder.zone(&name))
     }
 
-    /// Waits until this import may begin; the call's deadline bounds it.
-    async fn import_turn(&self) -> Result<ImportTurn, Status> {
+    /// Waits for an import slot. The call's deadline bounds the wait.
+    async fn acquire_import_permit(&self) -> Result<ImportPermit, Status> {
         let project = self.editor.member_project();
-        let project_turn = self.import_locks.lock(project).await;
+        let project_guard = self.import_locks.lock(project).await;
         let workers = if project.is_some() { &self.member_imports } else { &self.imports };
         let permit = Arc::clone(workers).acquire_owned().await;
         let permit = permit.map_err(|_closed| Status::unavailable("the server is shutting down"))?;
-        Ok(Arc::new((project_turn, permit)))
+        Ok(Arc::new((project_guard, permit)))
     }
 
     async fn wait_served(&self, zone: &ZoneName, version: Version) {
-        self.wait_served_within(zone, version, SERVED_WITHIN).await;
+        self.wait_served_with_timeout(zone, version, SERVE_TIMEOUT).await;
     }
 
-    async fn wait_served_within(&self, zone: &ZoneName, version: Version, limit: Duration) {
-        if !self.served.wait_for(zone, version, limit).await {
+    async fn wait_served_with_timeout(&self, zone: &ZoneName, version: Version, timeout: Duration) {
+        if !self.serving_status.wait_for(zone, version, timeout).await {
             tracing::warn!(version = version.0, "change is committed but not served yet");
         }
     }
 }
 
 /// Authorizes a change that members may not make, even in their own zones.
-fn operator<T>(request: &Request<T>, comment: &str, action: &str) -> Result<Author, Status> {
+fn authorize_operator<T>(request: &Request<T>, comment: &str, action: &str) -> Result<Author, Status> {
     let caller = principal(request)?;
     authorize_zone(caller, Action::Write, None).map_err(|denied| match caller.project() {
         Some(_) => Status::permission_denied(format!("only operators may {action}")),
@@ -164,12 +164,12 @@ fn zone_name(name: &str) -> Result<ZoneName, Status> {
     text::zone_name(name).map_err(|error| status::bad_text("zone", &error))
 }
 
-/// The asked page size within the bounds; 0 is the default.
-fn page_size(asked: u32, default: usize, most: usize) -> usize {
-    match usize::try_from(asked) {
+/// Caps the requested page size at `max`. 0 selects the default.
+fn page_size(requested: u32, default: usize, max: usize) -> usize {
+    match usize::try_from(requested) {
         Ok(0) => default,
-        Ok(asked) => asked.min(most),
-        Err(_) => most,
+        Ok(requested) => requested.min(max),
+        Err(_) => max,
     }
 }
 

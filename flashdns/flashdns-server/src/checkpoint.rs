@@ -1,12 +1,16 @@
-//! A local checkpoint of the served zones, so that a restart can answer before the metadata store is reachable.
+//! A local checkpoint of the served zones, so that a restart can answer before the metadata store is
+//! reachable.
 //!
-//! It is a cache: it is never the truth, it is replaced by the first list of the store, and a file that is torn,
-//! of another version or of another machine's making is refused whole, by its checksum, rather than half used.
-//! A new file takes the old one's place in one rename, after it is on disk.
+//! The checkpoint is only a cache, and the first listing of the store supersedes it. A torn or corrupt file,
+//! or one in another format version, is rejected as a whole. A new file is synced and then atomically renamed
+//! over the old one.
 //!
-//! Format, integers big-endian: magic, revision `u64`, written at `i64` ms, zones `u32`; for each zone its record
-//! as JSON (`u32` length), its version `u64`, record sets `u32`; for each record set its owner in wire form (`u8`
-//! length), type `u16`, TTL `u32`, records `u16`, each with a `u16` length; last the CRC-32 of all before it.
+//! Format, with big-endian integers:
+//! - header: magic, revision (`u64`), write time in Unix ms (`i64`), zone count (`u32`)
+//! - each zone: its record as JSON (`u32` length), version (`u64`), record set count (`u32`)
+//! - each record set: owner in wire format (`u8` length), type (`u16`), TTL (`u32`), record count (`u16`),
+//!   and each RDATA with a `u16` length
+//! - trailer: the CRC-32 of all preceding bytes
 
 use std::{
     fs::{self, File},
@@ -26,22 +30,21 @@ use crate::{
 const MAGIC: &[u8; 8] = b"FDNSCKP1";
 const FILE_NAME: &str = "zones.checkpoint";
 
-/// A file larger than this is not of our making.
+/// Larger files are rejected as corrupt.
 const FILE_BYTES_MAX: u64 = 8 << 30;
 
-/// One record set as the data plane has it.
+/// A record set from a checkpoint, in wire format.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Rows {
+pub(crate) struct SavedRrSet {
     pub(crate) owner: Vec<u8>,
     pub(crate) rtype: u16,
     pub(crate) ttl: u32,
     pub(crate) data: Vec<Box<[u8]>>,
 }
 
-impl Rows {
-    /// The record set that they are.
+impl SavedRrSet {
     pub(crate) fn into_rrset(self) -> Result<RrSet, NameError> {
-        let Rows { owner, rtype, ttl, data } = self;
+        let SavedRrSet { owner, rtype, ttl, data } = self;
         Ok(RrSet { owner: Name::from_wire(&owner)?, rtype, ttl, data })
     }
 }
@@ -51,7 +54,7 @@ impl Rows {
 pub(crate) struct SavedZone {
     pub(crate) record: ZoneRecord,
     pub(crate) version: Version,
-    pub(crate) sets: Vec<Rows>,
+    pub(crate) sets: Vec<SavedRrSet>,
     /// With DNSSEC, `sets` include the signatures.
     pub(crate) settings: Settings,
 }
@@ -65,7 +68,7 @@ struct ZoneHeader {
     settings: Settings,
 }
 
-/// A checkpoint as it was read.
+/// A decoded checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checkpoint {
     pub(crate) revision: Version,
@@ -73,29 +76,29 @@ pub(crate) struct Checkpoint {
     pub(crate) zones: Vec<SavedZone>,
 }
 
-/// Why a checkpoint is not used. The process starts without it.
+/// An error from reading or writing a checkpoint. If reading fails, the process starts without one.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CheckpointError {
-    /// It cannot be read or written.
+    /// The file cannot be read or written.
     #[error("{path}", path = path.display())]
     Io {
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// It is not what was written.
+    /// The file is corrupt or has an unsupported format.
     #[error("{path}: {what}; delete it and it will be recreated", path = path.display())]
     Damaged { path: PathBuf, what: &'static str },
 }
 
-/// Where checkpoints of this process are.
+/// Loads and saves this process's checkpoint file.
 #[derive(Debug, Clone)]
 pub(crate) struct CheckpointStore {
     path: PathBuf,
 }
 
 impl CheckpointStore {
-    /// In `data_dir`, which is made if it is not there.
+    /// Opens the store in `data_dir`, creating the directory if needed.
     pub(crate) fn open(data_dir: &Path) -> Result<CheckpointStore, CheckpointError> {
         let checkpoints = CheckpointStore { path: data_dir.join(FILE_NAME) };
         fs::create_dir_all(data_dir).map_err(|source| checkpoints.io(source))?;
@@ -113,10 +116,10 @@ impl CheckpointStore {
             return Err(self.damaged("too large"));
         }
         let bytes = fs::read(&self.path).map_err(|source| self.io(source))?;
-        decode(&bytes).map(Some).map_err(|what| self.damaged(what))
+        decode(&bytes).map(Some).map_err(|reason| self.damaged(reason))
     }
 
-    /// Writes these zones, as they were at `revision`, in place of the last checkpoint.
+    /// Replaces the checkpoint with `zones`, as of store revision `revision`.
     pub(crate) fn save_zones(
         &self,
         revision: Version,
@@ -136,42 +139,42 @@ impl CheckpointStore {
         })
     }
 
-    /// Writes a checkpoint through `fill` and puts it in place of the last.
+    /// Writes a temporary file with `fill` and renames it over the checkpoint.
     fn save(
         &self,
         fill: impl FnOnce(&mut Writer<BufWriter<File>>) -> io::Result<()>,
     ) -> Result<(), CheckpointError> {
-        let new = self.path.with_extension("new");
-        self.write(&new, fill).map_err(|source| CheckpointError::Io { path: new, source })
+        let temp_path = self.path.with_extension("new");
+        self.write(&temp_path, fill).map_err(|source| CheckpointError::Io { path: temp_path, source })
     }
 
     fn write(
         &self,
-        new: &Path,
+        temp_path: &Path,
         fill: impl FnOnce(&mut Writer<BufWriter<File>>) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut writer = Writer {
-            inner: BufWriter::with_capacity(1 << 18, File::create(new)?),
+            inner: BufWriter::with_capacity(1 << 18, File::create(temp_path)?),
             crc: crc32fast::Hasher::new(),
         };
         fill(&mut writer)?;
         let file = writer.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.sync_all()?;
-        fs::rename(new, &self.path)?;
-        // The rename itself is only durable once the folder is.
-        self.path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        fs::rename(temp_path, &self.path)?;
+        // The rename is durable only after the directory is synced.
+        self.path.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
     fn io(&self, source: io::Error) -> CheckpointError {
         CheckpointError::Io { path: self.path.clone(), source }
     }
 
-    fn damaged(&self, what: &'static str) -> CheckpointError {
-        CheckpointError::Damaged { path: self.path.clone(), what }
+    fn damaged(&self, reason: &'static str) -> CheckpointError {
+        CheckpointError::Damaged { path: self.path.clone(), what: reason }
     }
 }
 
-/// Writes the format, summing as it goes.
+/// Writes the checkpoint format and computes its checksum.
 #[derive(Debug)]
 pub(crate) struct Writer<W> {
     inner: W,
@@ -186,7 +189,7 @@ impl<W: io::Write> Writer<W> {
         self.bytes(&length::<u32>(zones)?.to_be_bytes())
     }
 
-    /// A zone's head; exactly `sets` calls of [`Writer::set`] follow.
+    /// Writes a zone header. Exactly `sets` calls to [`Writer::set`] must follow.
     pub(crate) fn zone(
         &mut self,
         record: &ZoneRecord,
@@ -201,7 +204,7 @@ impl<W: io::Write> Writer<W> {
         self.bytes(&length::<u32>(sets)?.to_be_bytes())
     }
 
-    /// One record set of the zone.
+    /// Writes one record set of the current zone.
     pub(crate) fn set<'a>(
         &mut self,
         owner: &[u8],
@@ -237,14 +240,14 @@ fn length<T: TryFrom<usize>>(length: usize) -> io::Result<T> {
 }
 
 fn decode(file: &[u8]) -> Result<Checkpoint, &'static str> {
-    let (body, sum) = file.split_last_chunk::<4>().ok_or("truncated")?;
+    let (body, checksum) = file.split_last_chunk::<4>().ok_or("truncated")?;
     if !body.starts_with(MAGIC) {
         return Err("unsupported checkpoint version");
     }
-    if crc32fast::hash(body) != u32::from_be_bytes(*sum) {
+    if crc32fast::hash(body) != u32::from_be_bytes(*checksum) {
         return Err("checksum mismatch");
     }
-    // From here on the bytes are what we wrote; lengths are checked all the same.
+    // The checksum matched, but lengths are still checked.
     let mut reader = Reader(&body[MAGIC.len()..]);
     let checkpoint = reader.checkpoint().ok_or("inconsistent lengths")?;
     if reader.0.is_empty() { Ok(checkpoint) } else { Err("inconsistent lengths") }
@@ -263,22 +266,22 @@ impl<'a> Reader<'a> {
 
     fn zone(&mut self) -> Option<SavedZone> {
         let length = u32::from_be_bytes(self.array()?);
-        let ZoneHeader { record, settings } =
-            serde_json::from_slice(self.take(usize::try_from(length).ok()?)?).ok()?;
+        let json = self.take(usize::try_from(length).ok()?)?;
+        let ZoneHeader { record, settings } = serde_json::from_slice(json).ok()?;
         let version = Version(u64::from_be_bytes(self.array()?));
         let count = u32::from_be_bytes(self.array()?);
-        let sets = (0..count).map(|_| self.set()).collect::<Option<Vec<Rows>>>()?;
+        let sets = (0..count).map(|_| self.set()).collect::<Option<Vec<SavedRrSet>>>()?;
         Some(SavedZone { record, version, sets, settings })
     }
 
-    fn set(&mut self) -> Option<Rows> {
+    fn set(&mut self) -> Option<SavedRrSet> {
         let [length] = self.array()?;
         let owner = self.take(usize::from(length))?.to_vec();
         let rtype = u16::from_be_bytes(self.array()?);
         let ttl = u32::from_be_bytes(self.array()?);
         let count = u16::from_be_bytes(self.array()?);
         let data = (0..count).map(|_| self.record()).collect::<Option<Vec<Box<[u8]>>>>()?;
-        Some(Rows { owner, rtype, ttl, data })
+        Some(SavedRrSet { owner, rtype, ttl, data })
     }
 
     fn record(&mut self) -> Option<Box<[u8]>> {
@@ -325,15 +328,15 @@ mod tests {
         }
     }
 
-    fn saved() -> Checkpoint {
+    fn sample_checkpoint() -> Checkpoint {
         let sets = vec![
-            Rows {
+            SavedRrSet {
                 owner: b"\x07example\0".to_vec(),
                 rtype: 2,
                 ttl: 60,
                 data: vec![b"\x01a\0".as_slice().into()],
             },
-            Rows {
+            SavedRrSet {
                 owner: b"\x01w\x07example\0".to_vec(),
                 rtype: 1,
                 ttl: 0,
@@ -359,30 +362,30 @@ mod tests {
     }
 
     #[test]
-    fn what_is_saved_is_loaded() {
-        let folder = tempfile::tempdir().unwrap();
-        let checkpoints = CheckpointStore::open(&folder.path().join("new/folder")).unwrap();
+    fn checkpoint_round_trips() {
+        let dir = tempfile::tempdir().unwrap();
+        let checkpoints = CheckpointStore::open(&dir.path().join("new/folder")).unwrap();
         assert_eq!(checkpoints.load().unwrap(), None);
-        save(&checkpoints, &saved());
-        save(&checkpoints, &saved());
+        save(&checkpoints, &sample_checkpoint());
+        save(&checkpoints, &sample_checkpoint());
         assert_eq!(
-            checkpoints.load().unwrap().map(|found| found.zones[0].sets.clone()),
-            Some(saved().zones[0].sets.clone())
+            checkpoints.load().unwrap().map(|checkpoint| checkpoint.zones[0].sets.clone()),
+            Some(sample_checkpoint().zones[0].sets.clone())
         );
     }
 
     #[test]
-    fn damaged_file_is_refused_wherever_it_is_damaged() {
-        let folder = tempfile::tempdir().unwrap();
-        let checkpoints = CheckpointStore::open(folder.path()).unwrap();
-        save(&checkpoints, &saved());
-        let whole = fs::read(&checkpoints.path).unwrap();
-        for at in 0..whole.len() {
-            let mut flipped = whole.clone();
-            flipped[at] ^= 0x10;
-            assert!(decode(&flipped).is_err(), "byte {at}");
-            assert!(decode(&whole[..at]).is_err(), "cut at {at}");
+    fn corruption_at_any_offset_is_rejected() {
+        let dir = tempfile::tempdir().unwrap();
+        let checkpoints = CheckpointStore::open(dir.path()).unwrap();
+        save(&checkpoints, &sample_checkpoint());
+        let bytes = fs::read(&checkpoints.path).unwrap();
+        for offset in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[offset] ^= 0x10;
+            assert!(decode(&flipped).is_err(), "byte {offset}");
+            assert!(decode(&bytes[..offset]).is_err(), "cut at {offset}");
         }
-        assert!(decode(&whole).is_ok());
+        assert!(decode(&bytes).is_ok());
     }
 }

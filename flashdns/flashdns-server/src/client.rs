@@ -24,11 +24,11 @@ use tokio::{
 use crate::{clock, counters::RCODE_NAMES};
 
 const UDP_TIMEOUT: Duration = Duration::from_secs(2);
-/// For connecting, and for each message.
+/// Timeout for connecting, and for receiving each message.
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A request, and the checks of its responses.
+/// A request and the state needed to verify its responses.
 struct Exchange {
     request: Message,
     session: Option<Session>,
@@ -50,15 +50,15 @@ impl Exchange {
         wire
     }
 
-    fn answers(&mut self, wire: &[u8]) -> Result<Vec<Record>> {
+    fn parse_answers(&mut self, wire: &[u8]) -> Result<Vec<Record>> {
         let response = Message::parse(wire)
             .filter(|response| response.responds_to(&self.request))
             .context("malformed response")?;
-        let answered = || format!("the server answered {}", RCODE_NAMES[usize::from(response.rcode())]);
+        let rcode_message = || format!("the server answered {}", RCODE_NAMES[usize::from(response.rcode())]);
         if let Some(session) = &mut self.session {
-            session.verify(wire, &response, clock::unix_s()).with_context(answered)?;
+            session.verify(wire, &response, clock::unix_s()).with_context(rcode_message)?;
         }
-        ensure!(response.rcode() == 0, answered());
+        ensure!(response.rcode() == 0, rcode_message());
         Ok(response.answers)
     }
 
@@ -66,7 +66,8 @@ impl Exchange {
         let mut stream =
             timeout(TCP_TIMEOUT, TcpStream::connect(server)).await.context("could not connect")??;
         let wire = self.encode();
-        stream.write_all(&[&u16::try_from(wire.len())?.to_be_bytes()[..], &wire].concat()).await?;
+        let length = u16::try_from(wire.len())?.to_be_bytes();
+        stream.write_all(&[&length[..], &wire].concat()).await?;
         Ok(stream)
     }
 
@@ -75,9 +76,9 @@ impl Exchange {
             let mut wire = vec![0; stream.read_u16().await?.into()];
             stream.read_exact(&mut wire).await.map(|_| wire)
         };
-        self.answers(
-            &timeout(TCP_TIMEOUT, read).await.context("no response")?.context("incomplete response")?,
-        )
+        let result = timeout(TCP_TIMEOUT, read).await.context("no response")?;
+        let wire = result.context("incomplete response")?;
+        self.parse_answers(&wire)
     }
 }
 
@@ -97,23 +98,24 @@ pub(crate) async fn notify(
     socket.send(&exchange.encode()).await?;
     let mut wire = [0; 1500];
     let length = timeout(UDP_TIMEOUT, socket.recv(&mut wire)).await.ok().context("no response")??;
-    exchange.answers(&wire[..length]).map(drop)
+    exchange.parse_answers(&wire[..length]).map(drop)
 }
 
-/// Prefers a source address that we listen on, because that is the address by which a secondary knows its primary.
+/// Prefers a source address that we listen on, because that is the address by which a secondary knows its
+/// primary.
 async fn connect_udp(server: SocketAddr, sources: &[IpAddr]) -> io::Result<UdpSocket> {
     let connect = async |source: IpAddr| {
         let socket = UdpSocket::bind((source, 0)).await?;
         socket.connect(server).await.map(|()| socket)
     };
-    let routed =
+    let default_socket =
         connect(if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() })
             .await?;
     let scope = |address: IpAddr| (address.is_ipv4(), address.is_loopback());
     let candidate = sources.iter().copied().find(|&source| scope(source) == scope(server.ip()));
     match candidate {
-        Some(source) if !sources.contains(&routed.local_addr()?.ip()) => connect(source).await,
-        _ => Ok(routed),
+        Some(source) if !sources.contains(&default_socket.local_addr()?.ip()) => connect(source).await,
+        _ => Ok(default_socket),
     }
 }
 
@@ -139,7 +141,8 @@ pub(crate) async fn axfr(server: &str, zone: &Name, key: Option<Key>) -> Result<
 
 async fn receive_zone(server: &str, mut exchange: Exchange) -> Result<String> {
     let mut stream = exchange.send_tcp(server).await?;
-    let (mut text, mut serial) = (String::new(), None);
+    let mut text = String::new();
+    let mut serial = None;
     loop {
         for record in exchange.receive_tcp(&mut stream).await? {
             if serial.is_none() {

@@ -1,4 +1,4 @@
-//! FlashDNS's configuration: what it listens on, where its records are, and the bounds of its data plane.
+//! FlashDNS's configuration: listeners, the metadata store and data plane limits.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -15,62 +15,64 @@ use serde::{Deserialize, Serialize};
 
 use crate::tcp;
 
-/// Everything that can be configured.
+/// The server's configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// The control API's listener.
     pub server: ServerConfig,
-    /// Its certificate.
+    /// TLS for the control API.
     pub tls: TlsConfig,
-    /// Who may use it.
+    /// Authentication and authorization for the control API.
     pub auth: AuthConfig,
-    /// What is logged.
+    /// Logging.
     pub log: LogConfig,
-    /// Where the zones are.
+    /// The metadata store that holds the zones.
     pub metadata: MetadataConfig,
-    /// Where the control API is registered, so that others find it.
+    /// Registration of the control API for service discovery.
     pub registry: RegistryConfig,
     /// The data plane.
     pub dns: DnsConfig,
-    /// Where the checkpoint of the served zones is kept.
+    /// The directory for the checkpoint of the served zones.
     pub data_dir: PathBuf,
-    /// Keys that encrypt TSIG secrets and DNSSEC private keys; the same on all nodes. Required for TSIG and DNSSEC.
+    /// Keys that encrypt TSIG secrets and DNSSEC private keys; the same on all nodes. Required for TSIG and
+    /// DNSSEC.
     pub sealing_keys_file: Option<PathBuf>,
 }
 
-/// The data plane.
+/// Data plane configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DnsConfig {
-    /// Addresses for UDP and TCP. Port 0 takes one that is free in both.
+    /// Listen addresses for UDP and TCP. Port 0 selects a port that is free for both.
     pub listen: Vec<SocketAddr>,
-    /// UDP threads for each address; 0: one for each core.
+    /// UDP threads per address. 0 means one per core.
     pub workers: usize,
     /// Bind each UDP thread to a core.
     pub pin_workers: bool,
     /// Largest UDP reply; 1,232 fits every path (DNS flag day 2020).
     pub udp_payload_max: u16,
-    /// TCP connections at a time.
+    /// Maximum number of concurrent TCP connections.
     pub tcp_connections_max: usize,
-    /// How long a TCP connection may be without a query.
+    /// How long a TCP connection may stay idle.
     pub tcp_idle_timeout_ms: u64,
     /// How long a TCP message may take to arrive.
     pub tcp_message_timeout_ms: u64,
-    /// Without contact to the metadata store for longer than this, the process is not ready; it goes on answering.
+    /// After this long without contact with the metadata store, the process reports not ready. It still
+    /// answers queries.
     pub stale_max_s: u64,
     /// How often changes are saved for a restart without the metadata store.
     pub checkpoint_interval_s: u64,
-    /// What the server is called where it is asked which one it is: `id.server`, `hostname.bind` (RFC 4892) and NSID
-    /// (RFC 5001). Default: the host's name. Empty: neither that nor its version is told.
+    /// The server name for `id.server`, `hostname.bind` (RFC 4892) and NSID (RFC 5001). Defaults to the host
+    /// name. If empty, neither the name nor the version is disclosed.
     pub identity: Option<String>,
     /// Equivalent UDP responses per second to one /24 or /56; 0 disables rate limiting.
     pub rate_limit: u32,
-    /// Every this many limited responses, one is sent truncated instead of dropped; 0 drops all.
+    /// Every Nth rate-limited response is sent truncated instead of being dropped; 0 drops all.
     pub rate_limit_slip: u32,
     /// Networks without a rate limit or a per-client connection limit.
     pub rate_limit_exempt: Vec<IpNet>,
-    /// TCP connections from one IPv4 address or IPv6 /64.
+    /// Maximum number of TCP connections from one IPv4 address or IPv6 /64.
     pub tcp_connections_per_client_max: usize,
     /// Trusted resolvers or parent name servers. A new DS record is confirmed once all of them return it.
     pub parental_agents: Vec<SocketAddr>,
@@ -79,7 +81,7 @@ pub struct DnsConfig {
 impl Default for Config {
     fn default() -> Config {
         Config {
-            // A zone file of some 100,000 records has to fit, and its import to end in time.
+            // These limits must allow importing a zone file with about 100,000 records.
             server: ServerConfig {
                 message_bytes_max: 64 << 20,
                 request_timeout_ms: 60_000,
@@ -129,10 +131,10 @@ impl HasCommon for Config {
 }
 
 impl DnsConfig {
-    /// Refuses values that the data plane cannot work with.
+    /// Validates the data plane settings.
     ///
     /// # Errors
-    /// The field, what was found, and what is accepted.
+    /// If a value is out of range. The error names the field, the value and the accepted range.
     pub fn validate(&self) -> Result<(), ConfigError> {
         in_range("dns.listen", self.listen.len(), 1, 64)?;
         in_range("dns.workers", self.workers, 0, 256)?;
@@ -159,12 +161,12 @@ impl DnsConfig {
         tcp::Limits {
             connections_max: self.tcp_connections_max,
             per_client_max: self.tcp_connections_per_client_max,
-            idle: Duration::from_millis(self.tcp_idle_timeout_ms),
-            message: Duration::from_millis(self.tcp_message_timeout_ms),
+            idle_timeout: Duration::from_millis(self.tcp_idle_timeout_ms),
+            message_timeout: Duration::from_millis(self.tcp_message_timeout_ms),
         }
     }
 
-    /// What the server says of itself, if it does.
+    /// The identity that the server reports, or `None` if it is hidden.
     pub(crate) fn identity(&self) -> Option<Identity> {
         let host = || nix::sys::utsname::uname().ok()?.nodename().to_str().map(str::to_owned);
         let name = self.identity.clone().or_else(host).unwrap_or_default();
@@ -181,13 +183,13 @@ impl DnsConfig {
 fn in_range<T: PartialOrd + Copy + std::fmt::Display>(
     field: &'static str,
     value: T,
-    least: T,
-    most: T,
+    min: T,
+    max: T,
 ) -> Result<(), ConfigError> {
-    if (least..=most).contains(&value) {
+    if (min..=max).contains(&value) {
         return Ok(());
     }
-    Err(ConfigError::invalid(field, value.to_string(), format!("{least} to {most}")))
+    Err(ConfigError::invalid(field, value.to_string(), format!("{min} to {max}")))
 }
 
 #[cfg(test)]
@@ -200,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_size_that_no_resolver_could_use_is_refused_by_name() {
+    fn too_small_udp_payload_error_names_the_field() {
         let config = DnsConfig { udp_payload_max: 100, ..DnsConfig::default() };
         let message = config.validate().unwrap_err().to_string();
         assert!(message.contains("dns.udp_payload_max") && message.contains("100"), "{message}");

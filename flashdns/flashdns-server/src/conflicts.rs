@@ -42,7 +42,7 @@ impl ConflictMonitor {
             let grants = self.projects.domains_changed(None).await;
             match self.inspect(&grants).await.as_deref() {
                 Ok([]) => condition.ok(),
-                Ok([only]) => condition.warn(&only.problem, &only.command),
+                Ok([conflict]) => condition.warn(&conflict.problem, &conflict.command),
                 Ok([first, rest @ ..]) => {
                     let problem = format!("{} (and {} more)", first.problem, rest.len());
                     condition.warn(&problem, &first.command);
@@ -68,8 +68,8 @@ impl ConflictMonitor {
                 conflicts.extend(ungranted.filter_map(|host| self.inspect_host(&project, host)));
             }
         }
-        // All nodes report the same one first.
-        conflicts.sort_by(|one, other| one.problem.cmp(&other.problem));
+        // Sort so that all nodes report the same conflict first.
+        conflicts.sort_by(|left, right| left.problem.cmp(&right.problem));
         Ok(conflicts)
     }
 
@@ -83,15 +83,15 @@ impl ConflictMonitor {
         let (reason, command) = match grants.owner(&name) {
             Some(grant) if grant.project != owner.project => {
                 let grantee = self.projects.name(grant.project);
-                let command = format!("photon dns zone assign {} {grantee}", shell_word(&name));
+                let command = format!("photon dns zone assign {} {grantee}", shell_quote(&name));
                 (format!("is granted to project {grantee}"), command)
             }
             _ if owner.is_approved => return Ok(None),
             Some(_) => return self.approve(zone, owner).await.map(|()| None),
             None => match self.enclosing(zone.current.zone.name().parent()) {
-                Some(above) if self.project_of(&above).as_ref() != Some(&owner.project) => {
-                    let command = format!("photon dns zone unassign {}", shell_word(&name));
-                    (format!("hides a part of the zone {above}"), command)
+                Some(parent_zone) if self.project_of(&parent_zone).as_ref() != Some(&owner.project) => {
+                    let command = format!("photon dns zone unassign {}", shell_quote(&name));
+                    (format!("hides a part of the zone {parent_zone}"), command)
                 }
                 _ => return Ok(None),
             },
@@ -105,7 +105,7 @@ impl ConflictMonitor {
         let owner = self.project_of(&zone).filter(|owner| owner != project)?;
         let owner = self.projects.name(&owner);
         let project = self.projects.name(project);
-        let suffix = shell_word(host.strip_prefix("*.").unwrap_or(host));
+        let suffix = shell_quote(host.strip_prefix("*.").unwrap_or(host));
         Some(Conflict {
             problem: format!("project {project} serves {host}, which is in a zone of project {owner}"),
             command: format!("photon dns domain grant {suffix} {project}"),
@@ -136,8 +136,8 @@ impl ConflictMonitor {
     }
 }
 
-/// A tenant's name as one argument of a command that an operator may paste into a shell.
-fn shell_word(name: &str) -> String {
+/// Quotes a tenant-chosen name as one argument of a command that an operator may paste into a shell.
+fn shell_quote(name: &str) -> String {
     let separator = if name.starts_with('-') { "-- " } else { "" };
     if name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
         return format!("{separator}{name}");

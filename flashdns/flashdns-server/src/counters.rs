@@ -1,7 +1,7 @@
 //! Data plane counters, exported to Prometheus without workers sharing a cache line.
 //!
-//! A worker tallies a batch in plain integers and adds them once to its own padded [`Counters`]; a scrape sums
-//! over all workers. Nothing here is exact at an instant; everything is exact in the end.
+//! A worker tallies a batch in plain integers and adds them once to its own padded [`Counters`]; a scrape
+//! sums over all workers. A scrape is not an atomic snapshot, but no count is lost.
 
 use std::sync::{
     Arc, PoisonError, RwLock,
@@ -15,7 +15,7 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter},
 };
 
-/// Response codes that fit the header (RFC 1035 §4.1.1).
+/// Number of response codes that fit in the header (RFC 1035 §4.1.1).
 const RCODES: usize = 16;
 
 pub(crate) const RCODE_NAMES: [&str; RCODES] = [
@@ -37,13 +37,13 @@ pub(crate) struct Tally {
 
 impl Tally {
     /// Counts an outcome, and returns the length of its reply in `buffer`.
-    pub(crate) fn outcome(&mut self, outcome: Outcome, buffer: &[u8]) -> Option<usize> {
+    pub(crate) fn record_outcome(&mut self, outcome: Outcome, buffer: &[u8]) -> Option<usize> {
         self.limited += u64::from(matches!(outcome, Outcome::Limited(_)));
-        outcome.length().inspect(|&length| self.reply(&buffer[..length]))
+        outcome.length().inspect(|&length| self.record_reply(&buffer[..length]))
     }
 
-    /// Notes a reply as it goes out.
-    pub(crate) fn reply(&mut self, reply: &[u8]) {
+    /// Counts an outgoing reply.
+    pub(crate) fn record_reply(&mut self, reply: &[u8]) {
         if let [_, _, flags, code, ..] = reply {
             self.truncated += u64::from(flags >> 1 & 1);
             self.rcodes[usize::from(code & 0xf)] += 1;
@@ -51,8 +51,9 @@ impl Tally {
         self.reply_bytes += reply.len() as u64;
     }
 
-    /// Notes what came in: `dropped` got no reply by our choice, `failed` none by the kernel's.
-    pub(crate) fn received(&mut self, queries: usize, dropped: usize, failed: usize) {
+    /// Counts received messages. `dropped` of them deliberately got no reply, and `failed` replies could not
+    /// be sent.
+    pub(crate) fn record_received(&mut self, queries: usize, dropped: usize, failed: usize) {
         self.queries += queries as u64;
         self.dropped += dropped as u64;
         self.failed += failed as u64;
@@ -84,8 +85,8 @@ impl Counters {
             (&self.reply_bytes, tally.reply_bytes),
         ];
         let rcodes = self.rcodes.iter().zip(tally.rcodes);
-        for (total, more) in pairs.into_iter().chain(rcodes).filter(|(_, more)| *more > 0) {
-            total.fetch_add(more, Ordering::Relaxed);
+        for (total, increment) in pairs.into_iter().chain(rcodes).filter(|(_, increment)| *increment > 0) {
+            total.fetch_add(increment, Ordering::Relaxed);
         }
     }
 
@@ -105,14 +106,14 @@ impl Counters {
 
 /// The counters of all workers of all transports.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Scoreboard(Arc<RwLock<Vec<Worker>>>);
+pub(crate) struct CounterRegistry(Arc<RwLock<Vec<Worker>>>);
 
-/// Its transport and its counters.
+/// A worker's transport and counters.
 type Worker = (&'static str, Arc<Counters>);
 
-impl Scoreboard {
-    /// A new worker's counters under its transport (`udp`, `tcp`).
-    pub(crate) fn worker(&self, transport: &'static str) -> Arc<Counters> {
+impl CounterRegistry {
+    /// Registers a worker for `transport` (`udp` or `tcp`) and returns its counters.
+    pub(crate) fn register_worker(&self, transport: &'static str) -> Arc<Counters> {
         let counters = Arc::new(Counters::default());
         let mut workers = self.0.write().unwrap_or_else(PoisonError::into_inner);
         workers.push((transport, Arc::clone(&counters)));
@@ -122,7 +123,7 @@ impl Scoreboard {
     fn total(&self, transport: &str) -> Tally {
         let workers = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let mut total = Tally::default();
-        for (_, counters) in workers.iter().filter(|(of, _)| *of == transport) {
+        for (_, counters) in workers.iter().filter(|(worker_transport, _)| *worker_transport == transport) {
             total.merge(&counters.read());
         }
         total
@@ -137,15 +138,15 @@ impl Tally {
         self.limited += other.limited;
         self.truncated += other.truncated;
         self.reply_bytes += other.reply_bytes;
-        for (total, more) in self.rcodes.iter_mut().zip(other.rcodes) {
-            *total += more;
+        for (total, increment) in self.rcodes.iter_mut().zip(other.rcodes) {
+            *total += increment;
         }
     }
 }
 
 const TRANSPORTS: [&str; 2] = ["udp", "tcp"];
 
-/// One counter family: its name without `_total`, its help, and where it is in a tally.
+/// A counter family: its name without `_total`, its help text, and the accessor for its value.
 type Family = (&'static str, &'static str, fn(&Tally) -> u64);
 
 const FAMILIES: [Family; 6] = [
@@ -157,7 +158,7 @@ const FAMILIES: [Family; 6] = [
     ("flashdns_dns_reply_bytes", "Bytes of replies", |tally| tally.reply_bytes),
 ];
 
-impl Collector for Scoreboard {
+impl Collector for CounterRegistry {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let totals = TRANSPORTS.map(|transport| (transport, self.total(transport)));
         for (name, help, value) in FAMILIES {
@@ -192,15 +193,15 @@ mod tests {
 
     #[test]
     fn scrape_sums_over_the_workers_of_a_transport() {
-        let board = Scoreboard::default();
+        let counters = CounterRegistry::default();
         for reply in [[0, 0, 0x82, 3], [0, 0, 0x80, 0]] {
             let mut tally = Tally::default();
-            tally.received(2, 1, 0);
-            tally.reply(&reply);
-            board.worker("udp").add(&tally);
+            tally.record_received(2, 1, 0);
+            tally.record_reply(&reply);
+            counters.register_worker("udp").add(&tally);
         }
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(board));
+        registry.register_collector(Box::new(counters));
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
         for line in [

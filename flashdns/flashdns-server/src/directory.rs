@@ -1,4 +1,5 @@
-//! The served zones that have settings, for transfers, updates, NOTIFY and key rollover. Only the publisher writes here.
+//! The served zones that have settings, for transfers, updates, NOTIFY and key rollover. Only the publisher
+//! writes here.
 
 use std::{
     collections::HashMap,
@@ -14,9 +15,9 @@ use crate::{
     plan,
 };
 
-/// Versions that IXFR can start from.
+/// Maximum number of earlier versions kept for IXFR.
 const HISTORY_MAX: usize = 256;
-/// The same for a project's zone, since its quota does not cover earlier versions.
+/// A lower history limit for a project's zone, since its quota does not cover earlier versions.
 const PROJECT_HISTORY_MAX: usize = 8;
 
 /// One version of a zone.
@@ -33,7 +34,7 @@ pub(crate) struct ZoneVersion {
 pub(crate) struct ServedZone {
     /// Signed with the keys in its settings, if there are any.
     pub(crate) current: ZoneVersion,
-    /// What was signed; `None` for an unsigned zone, or one from the checkpoint.
+    /// The zone before signing. `None` for an unsigned zone, or one from the checkpoint.
     pub(crate) unsigned: Option<Arc<Zone>>,
     /// Earlier versions by serial, newest first. They share most of their memory.
     history: Vec<(u32, Arc<Zone>)>,
@@ -43,25 +44,30 @@ impl ServedZone {
     pub(crate) fn new(
         current: ZoneVersion,
         unsigned: Option<Arc<Zone>>,
-        before: Option<&ServedZone>,
+        previous: Option<&ServedZone>,
     ) -> ServedZone {
         let mut history = Vec::new();
-        if let Some(before) = before.filter(|_| current.settings.tsig_keys.iter().any(|key| key.transfer)) {
-            let last = (before.current.record.serial, Arc::clone(&before.current.zone));
+        if let Some(previous) = previous.filter(|_| current.settings.tsig_keys.iter().any(|key| key.transfer))
+        {
+            let last = (previous.current.record.serial, Arc::clone(&previous.current.zone));
             let versions = if current.settings.owner.is_some() { PROJECT_HISTORY_MAX } else { HISTORY_MAX };
-            history.extend(std::iter::once(&last).chain(&before.history).take(versions).cloned());
+            history.extend(std::iter::once(&last).chain(&previous.history).take(versions).cloned());
             history.retain(|(serial, _)| plan::is_newer(current.record.serial, *serial));
             // At most one more full copy of the zone stays in memory.
-            let other =
+            let older_base =
                 history.iter().map(|(_, zone)| zone).find(|zone| !zone.shares_base(&current.zone)).cloned();
-            history
-                .retain(|(_, zone)| other.iter().chain([&current.zone]).any(|kept| zone.shares_base(kept)));
+            history.retain(|(_, zone)| {
+                older_base.iter().chain([&current.zone]).any(|base| zone.shares_base(base))
+            });
         }
         ServedZone { current, unsigned, history }
     }
 
     pub(crate) fn at_serial(&self, serial: u32) -> Option<Arc<Zone>> {
-        self.history.iter().find(|(known, _)| *known == serial).map(|(_, zone)| Arc::clone(zone))
+        self.history
+            .iter()
+            .find(|(entry_serial, _)| *entry_serial == serial)
+            .map(|(_, zone)| Arc::clone(zone))
     }
 
     pub(crate) fn project(&self) -> Option<&str> {

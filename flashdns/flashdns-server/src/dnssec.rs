@@ -28,7 +28,8 @@ pub(crate) fn generate(
     others: &[DnssecKey],
 ) -> Result<DnssecKey, SecretError> {
     loop {
-        let (id, secret) = (Id::random(), rand::random::<[u8; 32]>());
+        let id = Id::random();
+        let secret = rand::random::<[u8; 32]>();
         if let Some(key) = Key::new(&secret, role == Role::Ksk)
             && others.iter().all(|other| key_tag(&other.dnskey) != key_tag(key.dnskey()))
         {
@@ -44,7 +45,7 @@ pub(crate) fn generate(
     }
 }
 
-/// Signs a zone, reusing what it can from the version that is served.
+/// Signs a zone, reusing signatures from the served version where possible.
 pub(crate) fn sign(
     secrets: &Secrets,
     zone: &Zone,
@@ -65,10 +66,10 @@ pub(crate) fn sign(
         expiration: clock::wrapped(dnssec.expires_at_s()),
     };
     Ok(match served {
-        Some(ServedZone { current, unsigned: Some(before), .. })
+        Some(ServedZone { current, unsigned: Some(previous), .. })
             if current.settings.dnssec.as_ref() == Some(dnssec) =>
         {
-            signer.sign_changes(zone, before, &current.zone)?
+            signer.sign_changes(zone, previous, &current.zone)?
         }
         _ => signer.sign(zone, served.map(|served| &*served.current.zone))?,
     })

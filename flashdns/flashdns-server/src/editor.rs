@@ -1,10 +1,10 @@
-//! Carries out changes of zones: reads, lets [`crate::plan`] decide, commits, and decides again when somebody
-//! else was first.
+//! Applies zone changes: reads the current state, lets [`crate::plan`] compute the commit, commits it, and
+//! retries on conflict.
 //!
-//! Changes of one zone queue up in this process (fairly), since they would only conflict; the compare in the
-//! commit, not the queue, is what makes two processes safe. A commit whose outcome is unknown is sent again under
-//! the same commit id until it is known: the store applies an id once. Every change answers after its commit;
-//! waiting for the data plane is the caller's.
+//! Within a process, changes to one zone wait on a fair lock, since they would only conflict. Safety across
+//! processes comes from the commit's compares, not from the lock. A commit with an unknown outcome is resent
+//! with the same idempotency ID, which the store applies only once. Each method returns after its commit; the
+//! caller waits for the data plane.
 
 mod accounts;
 mod assignment;
@@ -35,26 +35,26 @@ use crate::{
     project_locks::ProjectLocks,
 };
 
-/// Zones whose changes queue up share one of these queues.
-const QUEUES: usize = 64;
+/// Number of locks that zones are hashed onto.
+const ZONE_LOCK_COUNT: usize = 64;
 
-/// Lost races after which a change is given up; each means that another process made progress.
+/// Maximum number of attempts for a change that keeps conflicting. Each conflict means that another process
+/// made progress.
 pub(crate) const ATTEMPTS_MAX: u32 = 64;
 
-/// Longest pause after a lost race.
-const GIVE_WAY_MS_MAX: u32 = 50;
+const BACKOFF_MS_MAX: u32 = 50;
 
-/// Times that a commit of unknown outcome is sent again.
+/// Maximum number of times that a commit with an unknown outcome is resent.
 const RESENDS_MAX: u32 = 5;
 
-/// Reads of rows under way at a time, for one change.
-const READS_MAX: usize = 16;
+/// Maximum number of concurrent row reads per change.
+const READ_CONCURRENCY: usize = 16;
 
 /// Changes zones in the metadata store.
 #[derive(Debug, Clone)]
 pub struct Editor {
     store: ServiceStore,
-    queues: Arc<[Mutex<()>; QUEUES]>,
+    zone_locks: Arc<[Mutex<()>; ZONE_LOCK_COUNT]>,
     project_locks: ProjectLocks,
     /// The source of domain grants.
     projects: Option<Projects>,
@@ -72,48 +72,48 @@ pub(crate) enum Scope {
     Member(String),
 }
 
-/// Why a zone was not changed.
+/// An error from reading or changing a zone.
 #[derive(Debug, thiserror::Error)]
 pub enum EditError {
     /// No such zone.
     #[error("zone {zone}: does not exist")]
     NoZone {
-        /// Which.
+        /// The zone's name.
         zone: String,
     },
-    /// It is there already.
+    /// The zone already exists.
     #[error("zone {zone}: already exists")]
     ZoneExists {
-        /// Which.
+        /// The zone's name.
         zone: String,
     },
-    /// The request cannot be carried out on what is there.
+    /// The request is not valid for the zone's current contents.
     #[error(transparent)]
     Refused(#[from] Refused),
-    /// The idempotency id stands for another request.
+    /// The idempotency ID was already used for a different request.
     #[error("idempotency id {id:?}: already used for another change of this zone; use a new one")]
     IdReused {
         /// The id.
         id: String,
     },
-    /// Others were first, again and again.
+    /// Every attempt conflicted with a concurrent change.
     #[error("zone {zone}: conflicted with concurrent changes {ATTEMPTS_MAX} times; try again")]
     Contended {
-        /// Which.
+        /// The zone's name.
         zone: String,
     },
     /// An import took so long that its rows were collected.
     #[error("zone {zone}: the import timed out; nothing was changed")]
     ImportExpired {
-        /// Which.
+        /// The zone's name.
         zone: String,
     },
-    /// The store did not do it.
+    /// The metadata store returned an error.
     #[error(transparent)]
     Store(#[from] StoreError),
 }
 
-/// A zone's name in the forms that are needed here.
+/// A zone's name in presentation and wire format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZoneName {
     /// Absolute, lower case, with the final dot.
@@ -129,43 +129,43 @@ impl ZoneName {
     }
 }
 
-/// What a change led to.
+/// The result of a change.
 #[derive(Debug, Clone)]
 pub struct Changed {
-    /// Serial after it.
+    /// The zone's serial after the change.
     pub serial: u32,
-    /// Revision that wrote it.
+    /// The store revision of the change.
     pub version: Version,
-    /// Record sets that it wrote.
+    /// The record sets that the change wrote.
     pub record_sets: Vec<RecordSetRecord>,
 }
 
-/// A zone as it was read or written.
+/// A zone record with its store version.
 #[derive(Debug, Clone)]
 pub struct Stored {
     /// The zone.
     pub zone: ZoneRecord,
-    /// Its version.
+    /// The record's version.
     pub version: Version,
 }
 
-/// What a new zone starts with.
+/// The initial contents of a new zone.
 #[derive(Debug, Clone)]
 pub struct NewZone {
-    /// Its name.
+    /// The zone's name.
     pub name: ZoneName,
-    /// Its start of authority.
+    /// The SOA fields.
     pub soa: SoaRecord,
-    /// Its name servers.
+    /// The apex NS set.
     pub name_servers: RecordSetRecord,
 }
 
 impl Editor {
-    /// An editor of what is in `store`.
+    /// Creates an editor for the zones in `store`.
     pub fn new(store: ServiceStore) -> Editor {
         Editor {
             store,
-            queues: Arc::new(std::array::from_fn(|_| Mutex::new(()))),
+            zone_locks: Arc::new(std::array::from_fn(|_| Mutex::new(()))),
             project_locks: ProjectLocks::default(),
             projects: None,
             scope: Scope::Operator,
@@ -180,7 +180,7 @@ impl Editor {
         Editor { scope, ..self.clone() }
     }
 
-    /// An editor for a member of `project`, or without one for the operator.
+    /// Returns an editor for a member of `project`, or for the operator if `project` is `None`.
     pub(crate) fn for_member(&self, project: Option<&str>) -> Editor {
         self.scoped(project.map_or(Scope::Operator, |project| Scope::Member(project.to_owned())))
     }
@@ -200,23 +200,26 @@ impl Editor {
         }
     }
 
-    /// The store that it edits.
+    /// The underlying store.
     pub fn store(&self) -> &ServiceStore {
         &self.store
     }
 
-    /// Waits until no other change of this zone is under way in this process.
-    pub(crate) async fn queue(&self, name: &ZoneName) -> (Option<OwnedMutexGuard<()>>, MutexGuard<'_, ()>) {
-        let project_turn = self.project_locks.lock(self.member_project()).await;
+    /// Locks the zone, and a member's project, against other changes in this process.
+    pub(crate) async fn lock_zone(
+        &self,
+        name: &ZoneName,
+    ) -> (Option<OwnedMutexGuard<()>>, MutexGuard<'_, ()>) {
+        let project_guard = self.project_locks.lock(self.member_project()).await;
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&name.wire);
-        let index = usize::try_from(hash % QUEUES as u64).unwrap_or(0);
-        (project_turn, self.queues[index].lock().await)
+        let index = usize::try_from(hash % ZONE_LOCK_COUNT as u64).unwrap_or(0);
+        (project_guard, self.zone_locks[index].lock().await)
     }
 
-    /// The zone as it is now, if it is.
+    /// Reads a zone. Returns `None` if it does not exist or the caller may not see it.
     ///
     /// # Errors
-    /// The store's.
+    /// [`EditError::Store`] if the read fails.
     pub async fn find(&self, name: &ZoneName) -> Result<Option<Stored>, EditError> {
         let Some(stored) = self.find_any(name).await? else { return Ok(None) };
         let Some(project) = self.member_project() else { return Ok(Some(stored)) };
@@ -229,40 +232,37 @@ impl Editor {
         Ok(Some(Stored { zone: decode(&record)?, version: record.version }))
     }
 
-    /// The zone as it is now.
+    /// Reads a zone that must exist.
     ///
     /// # Errors
-    /// [`EditError::NoZone`], or the store's.
+    /// [`EditError::NoZone`] or [`EditError::Store`].
     pub async fn zone(&self, name: &ZoneName) -> Result<Stored, EditError> {
         self.find(name).await?.ok_or_else(|| EditError::NoZone { zone: name.text.clone() })
     }
 
-    /// The name servers of the zone, which are the NS records of its own name.
-    ///
-    /// # Errors
-    /// The store's.
+    /// Reads the zone's apex NS set.
     pub(crate) async fn name_servers(
         &self,
         name: &ZoneName,
         zone: &ZoneRecord,
     ) -> Result<Option<RecordSetRecord>, EditError> {
         let key = keys::record_set(zone.root, &name.wire, "NS");
-        let found = self.store.get(&key, Version(0)).await?;
-        Ok(found.as_ref().map(decode).transpose()?)
+        let record = self.store.get(&key, Version(0)).await?;
+        Ok(record.as_ref().map(decode).transpose()?)
     }
 
     /// Creates a zone.
     ///
     /// # Errors
-    /// [`EditError::ZoneExists`], or the store's.
-    pub async fn create(&self, new: &NewZone, author: &Author) -> Result<Stored, EditError> {
-        let _turn = self.queue(&new.name).await;
+    /// [`EditError::ZoneExists`], [`EditError::Contended`] or [`EditError::Store`].
+    pub async fn create(&self, spec: &NewZone, author: &Author) -> Result<Stored, EditError> {
+        let _guard = self.lock_zone(&spec.name).await;
         let zone = ZoneRecord {
-            name: new.name.text.clone(),
+            name: spec.name.text.clone(),
             id: Id::random(),
             root: Id::random(),
             serial: first_serial(author.at_unix_ms),
-            soa: new.soa.clone(),
+            soa: spec.soa.clone(),
             record_sets: 2,
             created_unix_ms: author.at_unix_ms,
             change_seq: 1,
@@ -273,40 +273,40 @@ impl Editor {
             actor: author.actor.clone(),
             comment: author.comment.clone(),
             removed: Vec::new(),
-            added: vec![plan::soa_set(&zone), new.name_servers.clone()],
+            added: vec![plan::soa_set(&zone), spec.name_servers.clone()],
             unlisted: false,
         };
-        let rows = keys::record_set(zone.root, &new.name.wire, "NS");
+        let ns_key = keys::record_set(zone.root, &spec.name.wire, "NS");
         let writes = vec![
-            plan::put(new.name.key(), &zone)?,
-            plan::put(rows, &new.name_servers)?,
+            plan::put(spec.name.key(), &zone)?,
+            plan::put(ns_key, &spec.name_servers)?,
             plan::log_entry(&zone, &entry)?,
         ];
         for attempt in 1..=ATTEMPTS_MAX {
-            let commit = commit_of(vec![plan::compare(new.name.key(), Version(0))], writes.clone());
-            match self.commit_zone(&zone, Effect::Created(&[&new.name_servers]), commit).await {
+            let commit = new_commit(vec![plan::compare(spec.name.key(), Version(0))], writes.clone());
+            match self.commit_zone(&zone, Effect::Created(&[&spec.name_servers]), commit).await {
                 Err(EditError::Store(StoreError::Conflict(_))) => {}
                 result => return result.map(|version| Stored { zone, version }),
             }
-            if self.find_any(&new.name).await?.is_some() {
+            if self.find_any(&spec.name).await?.is_some() {
                 return Err(EditError::ZoneExists { zone: zone.name });
             }
-            give_way(attempt).await;
+            back_off(attempt).await;
         }
         Err(EditError::Contended { zone: zone.name })
     }
 
-    /// Deletes a zone with its rows and its log; answers the revision that did it.
+    /// Deletes a zone with its rows and change log, and returns the commit's revision.
     ///
     /// # Errors
-    /// [`EditError::NoZone`], [`Refused::ZoneVersion`], or the store's.
+    /// [`EditError::NoZone`], [`Refused::ZoneVersion`], [`EditError::Contended`] or [`EditError::Store`].
     pub async fn delete(
         &self,
         name: &ZoneName,
         expected: Version,
         now_ms: i64,
     ) -> Result<Version, EditError> {
-        let _turn = self.queue(name).await;
+        let _guard = self.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let Stored { zone, version } = self.zone(name).await?;
             if expected.0 != 0 && expected != version {
@@ -322,58 +322,67 @@ impl Editor {
                 Write::Delete { key: keys::settings(zone.id) },
                 plan::put(keys::trash(zone.id), &trash)?,
             ];
-            let commit = commit_of(vec![plan::compare(name.key(), version)], writes);
+            let commit = new_commit(vec![plan::compare(name.key(), version)], writes);
             match self.commit_zone(&zone, Effect::Deleted, commit).await {
-                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+                Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
                 other => return other,
             }
         }
         Err(EditError::Contended { zone: name.text.clone() })
     }
 
-    /// Changes record sets or the start of authority, as one step of the serial.
+    /// Atomically changes record sets or the SOA, and increments the serial once.
     ///
     /// # Errors
-    /// [`EditError::NoZone`], [`EditError::Refused`], [`EditError::IdReused`], [`EditError::Contended`], or the
-    /// store's.
+    /// [`EditError::NoZone`], [`EditError::Refused`], [`EditError::IdReused`], [`EditError::Contended`] or
+    /// [`EditError::Store`].
     pub async fn change(&self, name: &ZoneName, request: &Request) -> Result<Changed, EditError> {
-        let _turn = self.queue(name).await;
+        let _guard = self.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let stored = self.zone(name).await?;
-            if let Some(done) = self.answered(&stored.zone, request).await? {
-                return Ok(done);
+            if let Some(previous_result) = self.previous_result(&stored.zone, request).await? {
+                return Ok(previous_result);
             }
-            let basis = self
-                .basis(name, stored, request.changes.iter().map(|change| change.owner.as_slice()).collect())
-                .await?;
+            let owners = request.changes.iter().map(|change| change.owner.as_slice()).collect();
+            let basis = self.read_basis(name, stored, owners).await?;
             let request = &plan::with_kept_ttls(&basis, request);
-            let Some(planned) = plan::plan(&basis, request)? else { return Ok(unchanged(&basis, request)) };
-            let serial = planned.zone.serial;
-            let record_sets = planned.record_sets.clone();
-            match self.commit_plan(&basis, request, planned).await {
-                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+            let Some(change_plan) = plan::plan(&basis, request)? else {
+                return Ok(unchanged(&basis, request));
+            };
+            let serial = change_plan.zone.serial;
+            let record_sets = change_plan.record_sets.clone();
+            match self.commit_plan(&basis, request, change_plan).await {
+                Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
                 result => return result.map(|version| Changed { serial, version, record_sets }),
             }
         }
         Err(EditError::Contended { zone: name.text.clone() })
     }
 
-    /// What the same request was answered before, if it was.
-    async fn answered(&self, zone: &ZoneRecord, request: &Request) -> Result<Option<Changed>, EditError> {
+    /// Returns the stored result of an earlier request with the same idempotency ID, if any.
+    async fn previous_result(
+        &self,
+        zone: &ZoneRecord,
+        request: &Request,
+    ) -> Result<Option<Changed>, EditError> {
         let Some((id, fingerprint)) = &request.repeat else { return Ok(None) };
         let Some(record) = self.store.get(&keys::answer(zone.id, id), Version(0)).await? else {
             return Ok(None);
         };
-        let done: DoneRecord = decode(&record)?;
-        if done.fingerprint != *fingerprint {
+        let stored_response: DoneRecord = decode(&record)?;
+        if stored_response.fingerprint != *fingerprint {
             return Err(EditError::IdReused { id: id.clone() });
         }
-        Ok(Some(Changed { serial: done.serial, version: record.version, record_sets: done.record_sets }))
+        Ok(Some(Changed {
+            serial: stored_response.serial,
+            version: record.version,
+            record_sets: stored_response.record_sets,
+        }))
     }
 
-    /// Reads every row of every owner that the request touches. The reads are of different moments; the compare
-    /// of the zone, which every change of a row writes, makes them one.
-    pub(crate) async fn basis(
+    /// Reads all rows of `owners`. The reads are not one snapshot, but every row change also writes the zone
+    /// record, so the commit's compare on that record detects any inconsistency.
+    pub(crate) async fn read_basis(
         &self,
         name: &ZoneName,
         stored: Stored,
@@ -385,8 +394,8 @@ impl Editor {
         owners.dedup();
         let prefixes: Vec<String> = owners.into_iter().map(|owner| keys::owner(zone.root, owner)).collect();
         let pages: Vec<Vec<(String, Row)>> = futures::stream::iter(prefixes)
-            .map(|prefix| self.rows(prefix))
-            .buffered(READS_MAX)
+            .map(|prefix| self.read_rows(prefix))
+            .buffered(READ_CONCURRENCY)
             .try_collect()
             .await?;
         let rows: BTreeMap<String, Row> = pages.into_iter().flatten().collect();
@@ -394,8 +403,9 @@ impl Editor {
     }
 
     /// All rows of one owner; [`plan::OWNER_SETS_MAX`] bounds how many there can be.
-    async fn rows(&self, prefix: String) -> Result<Vec<(String, Row)>, EditError> {
-        let (mut rows, mut token) = (Vec::new(), None);
+    async fn read_rows(&self, prefix: String) -> Result<Vec<(String, Row)>, EditError> {
+        let mut rows = Vec::new();
+        let mut token = None;
         loop {
             let page = self.store.scan(&prefix, plan::OWNER_SETS_MAX, token.as_ref()).await?;
             for record in page.records {
@@ -409,37 +419,38 @@ impl Editor {
         }
     }
 
-    /// Commits, and finds out what became of it when that is not told at once.
+    /// Commits, and resends the commit a few times if its outcome is unknown.
     pub(crate) async fn commit(&self, commit: Commit) -> Result<Version, StoreError> {
         let commit = keep_unknown_fields(&self.store, commit).await?;
-        let doubt = match self.store.commit(commit.clone()).await {
+        let original_error = match self.store.commit(commit.clone()).await {
             Err(error) if error.may_have_happened() => error,
-            answer => return answer,
+            result => return result,
         };
         for resends in 1..=RESENDS_MAX {
             tokio::time::sleep(Duration::from_millis(20) * resends).await;
-            // Any other answer is one to this attempt alone.
-            if let answer @ (Ok(_) | Err(StoreError::Conflict(_))) = self.store.commit(commit.clone()).await {
-                return answer;
+            // Any other error concerns only this resend, and leaves the original outcome unknown.
+            if let result @ (Ok(_) | Err(StoreError::Conflict(_))) = self.store.commit(commit.clone()).await {
+                return result;
             }
         }
-        Err(doubt)
+        Err(original_error)
     }
 }
 
-/// Waits after a lost race, longer each time: a writer that is further from the store would lose to a busy neighbour
-/// for as long as that has work.
-pub(crate) async fn give_way(attempt: u32) {
-    tokio::time::sleep(Duration::from_millis(1) * attempt.min(GIVE_WAY_MS_MAX)).await;
+/// Sleeps after a conflict, longer with each attempt. Otherwise a writer with a higher latency to the store
+/// would keep losing to a busy one.
+pub(crate) async fn back_off(attempt: u32) {
+    tokio::time::sleep(Duration::from_millis(1) * attempt.min(BACKOFF_MS_MAX)).await;
 }
 
-/// A commit under an id of its own.
-pub(crate) fn commit_of(compares: Vec<metadata_store::Compare>, writes: Vec<Write>) -> Commit {
+/// Builds a commit with a fresh idempotency ID.
+pub(crate) fn new_commit(compares: Vec<metadata_store::Compare>, writes: Vec<Write>) -> Commit {
     Commit { compares, writes, idempotency_id: Some(IdempotencyId::random()), ..Commit::default() }
 }
 
-/// A zone that is deleted and created again must not go back behind the serials that secondaries have seen, so a
-/// new zone starts at the clock; it would take a change every second for its whole life to come past it.
+/// Returns the initial serial of a zone, which is the Unix time. A recreated zone must not fall behind
+/// serials that secondaries have seen, and the old zone could only pass the clock by averaging more than one
+/// change per second.
 pub(crate) fn first_serial(now_ms: i64) -> u32 {
     u32::try_from(now_ms / 1000).unwrap_or(1).max(1)
 }

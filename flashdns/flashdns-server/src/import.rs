@@ -1,9 +1,9 @@
-//! Replaces all records of a zone by those of a zone file, of any size, as one step of its serial.
+//! Atomically replaces all records of a zone with those of a zone file of any size, under one new serial.
 //!
-//! The rows are written under a generation of their own, in commits of bounded size that nobody can see, and one
-//! last commit makes that generation the zone's. Before the first row is written the generation is noted as
-//! trash; the last commit claims it and leaves the old generation as trash instead. So a crash at any point
-//! leaves the zone as it was, or as it is to be, and nothing that would never be collected.
+//! The rows are written to a new, invisible generation in commits of bounded size, and a final commit
+//! switches the zone to it. A trash record for the generation is stored before its first row; the final
+//! commit deletes that record and marks the old generation as trash. A crash at any point therefore leaves
+//! either the old or the new zone, and leaks no rows.
 
 use std::{
     pin::pin,
@@ -16,7 +16,7 @@ use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
 
 use crate::{
     clock,
-    editor::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, commit_of, first_serial, give_way},
+    editor::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, back_off, first_serial, new_commit},
     metadata::{
         decode, keys,
         records::{ChangeRecord, Id, RecordSetRecord, SoaRecord, TrashRecord, ZoneRecord},
@@ -24,35 +24,35 @@ use crate::{
     plan::{self, Author},
 };
 
-/// Rows of one commit; the store takes 1,024 operations.
+/// Maximum number of rows per commit. The store allows 1,024 operations.
 const ROWS_MAX: usize = 500;
-/// Bytes of one commit; the store takes 8 MiB.
+/// Maximum size of a commit. The store allows 8 MiB.
 const COMMIT_BYTES_MAX: usize = 4 << 20;
-/// Commits of rows under way at a time.
-const COMMITS_MAX: usize = 4;
-/// How long rows of an import are left alone of which nothing is heard.
+const COMMIT_CONCURRENCY: usize = 4;
+/// How long after an import's last renewal the sweeper may delete its rows.
 const EXPIRES_MS: i64 = 15 * 60 * 1000;
-/// How often an import says that it goes on.
-const RENEWED_EVERY: Duration = Duration::from_secs(5 * 60);
-/// Record sets up to which the log lists what an import changed.
+/// How often a running import extends its expiry time.
+const RENEW_INTERVAL: Duration = Duration::from_secs(5 * 60);
+/// The change log lists an import's differences only if the old and new zone have at most this many record
+/// sets in total.
 const LISTED_SETS_MAX: usize = 5000;
 
-/// A zone file that was read and found valid.
+/// A parsed and validated zone file.
 #[derive(Debug, Clone)]
 pub struct ZoneFile {
-    /// Its start of authority.
+    /// The SOA fields.
     pub soa: SoaRecord,
-    /// The serial in it.
+    /// The serial in the file.
     pub serial: u32,
-    /// Its record sets but the start of authority, each once, with the owner in wire form, lower case.
+    /// All record sets except the SOA, without duplicates, each with its owner in lowercase wire format.
     pub sets: Vec<(Vec<u8>, RecordSetRecord)>,
-    /// Records in it.
+    /// The number of records.
     pub records: u64,
-    /// The zone keeps its start of authority, and its name servers, which are not in `sets`.
+    /// Whether the zone keeps its current SOA and apex NS records. If so, `sets` has no apex NS set.
     pub keeps_apex: bool,
 }
 
-/// How far an import is.
+/// The progress of an import.
 #[derive(Debug, Default)]
 pub struct Progress {
     stored: AtomicU64,
@@ -60,20 +60,21 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Record sets that are stored, and those that there are; 0 as long as the file is read.
+    /// Returns the number of record sets stored so far and the total. Both are 0 while the file is being
+    /// parsed.
     pub fn now(&self) -> (u64, u64) {
         (self.stored.load(Ordering::Relaxed), self.record_sets.load(Ordering::Relaxed))
     }
 }
 
-/// What an import replaces.
-struct Before {
+/// The zone state that an import replaces.
+struct PreviousState {
     zone: Option<Stored>,
     /// The zone's name servers, if it keeps them.
     servers: Option<RecordSetRecord>,
 }
 
-impl Before {
+impl PreviousState {
     fn sets_after<'a>(&'a self, file: &'a ZoneFile) -> Vec<&'a RecordSetRecord> {
         file.sets.iter().map(|(_, set)| set).chain(&self.servers).collect()
     }
@@ -86,14 +87,15 @@ impl Before {
 /// The generation that an import writes.
 struct Generation {
     root: Id,
-    /// Version of the note that makes it trash unless claimed.
-    trash: Version,
+    /// Version of the generation's trash record.
+    trash_version: Version,
 }
 
-/// Replaces the zone's records by the file's, or creates the zone with them.
+/// Replaces the zone's records with the file's, or creates the zone from them.
 ///
 /// # Errors
-/// [`EditError::ImportExpired`], [`EditError::Contended`], or the store's; the zone is as it was.
+/// [`EditError::ImportExpired`], [`EditError::Contended`] or [`EditError::Store`]. The zone is never partly
+/// replaced.
 pub async fn import(
     editor: &Editor,
     name: &ZoneName,
@@ -103,22 +105,22 @@ pub async fn import(
 ) -> Result<Stored, EditError> {
     progress.record_sets.store(file.sets.len() as u64, Ordering::Relaxed);
     check_in_advance(editor, name, file, author).await?;
-    let mut generation = announce(editor, name, author).await?;
+    let mut generation = begin_generation(editor, name, author).await?;
     write_rows(editor, &mut generation, file, progress).await.map_err(|error| match error {
-        // Rows depend on nothing; only what says that they are wanted can be gone.
+        // Row commits have no compares, so a conflict means that renewing the trash record failed.
         EditError::Store(StoreError::Conflict(_)) => EditError::ImportExpired { zone: name.text.clone() },
         other => other,
     })?;
-    // Only the last step has to take its turn: nobody sees the rows before.
-    let _turn = editor.queue(name).await;
+    // Only the final commit needs the zone lock, since the rows are invisible until then.
+    let _guard = editor.lock_zone(name).await;
     for attempt in 1..=ATTEMPTS_MAX {
-        let before = before(editor, name, file.keeps_apex).await?;
-        let (zone, commit) = flip(editor, name, file, author, &generation, &before).await?;
-        match editor.commit_zone(&zone, before.effect(&before.sets_after(file)), commit).await {
+        let previous = read_previous(editor, name, file.keeps_apex).await?;
+        let (zone, commit) = plan_cutover(editor, name, file, author, &generation, &previous).await?;
+        match editor.commit_zone(&zone, previous.effect(&previous.sets_after(file)), commit).await {
             Ok(version) => return Ok(Stored { zone, version }),
             Err(EditError::Store(StoreError::Conflict(_))) => {
-                still_ours(editor, name, &generation).await?;
-                give_way(attempt).await;
+                check_not_expired(editor, name, &generation).await?;
+                back_off(attempt).await;
             }
             Err(error) => return Err(error),
         }
@@ -126,15 +128,19 @@ pub async fn import(
     Err(EditError::Contended { zone: name.text.clone() })
 }
 
-/// What is there now. Every change of a row writes the zone's record, on which the last commit depends, so name servers
-/// that were read after it are those that are replaced.
-async fn before(editor: &Editor, name: &ZoneName, keeps_apex: bool) -> Result<Before, EditError> {
+/// Reads the zone record and, if `keeps_apex`, the apex NS set. Every row change also writes the zone record,
+/// which the final commit compares, so a stale NS set causes a conflict.
+async fn read_previous(
+    editor: &Editor,
+    name: &ZoneName,
+    keeps_apex: bool,
+) -> Result<PreviousState, EditError> {
     if !keeps_apex {
-        return Ok(Before { zone: editor.find(name).await?, servers: None });
+        return Ok(PreviousState { zone: editor.find(name).await?, servers: None });
     }
     let zone = editor.zone(name).await?;
     let servers = editor.name_servers(name, &zone.zone).await?;
-    Ok(Before { zone: Some(zone), servers })
+    Ok(PreviousState { zone: Some(zone), servers })
 }
 
 /// Checks a project's names and limits before any row is written. The last commit checks them again.
@@ -144,22 +150,26 @@ async fn check_in_advance(
     file: &ZoneFile,
     author: &Author,
 ) -> Result<(), EditError> {
-    let before = before(editor, name, file.keeps_apex).await?;
+    let previous = read_previous(editor, name, file.keeps_apex).await?;
     let mut zone =
-        successor(name, file, author, Id::random(), before.zone.as_ref().map(|stored| &stored.zone));
-    zone.record_sets += u64::from(before.servers.is_some());
-    editor.charge(&zone, before.effect(&before.sets_after(file)), &mut Commit::default()).await
+        next_zone_record(name, file, author, Id::random(), previous.zone.as_ref().map(|stored| &stored.zone));
+    zone.record_sets += u64::from(previous.servers.is_some());
+    editor.charge(&zone, previous.effect(&previous.sets_after(file)), &mut Commit::default()).await
 }
 
-async fn announce(editor: &Editor, name: &ZoneName, author: &Author) -> Result<Generation, EditError> {
+async fn begin_generation(
+    editor: &Editor,
+    name: &ZoneName,
+    author: &Author,
+) -> Result<Generation, EditError> {
     let root = Id::random();
-    let note = trash(vec![keys::rows(root)], author.at_unix_ms + EXPIRES_MS);
-    let write = plan::put(keys::trash(root), &note)?;
-    let trash = editor.begin_import(&name.text, write).await?;
-    Ok(Generation { root, trash })
+    let trash_record = new_trash_record(vec![keys::rows(root)], author.at_unix_ms + EXPIRES_MS);
+    let write = plan::put(keys::trash(root), &trash_record)?;
+    let trash_version = editor.begin_import(&name.text, write).await?;
+    Ok(Generation { root, trash_version })
 }
 
-fn trash(prefixes: Vec<String>, not_before_unix_ms: i64) -> TrashRecord {
+fn new_trash_record(prefixes: Vec<String>, not_before_unix_ms: i64) -> TrashRecord {
     TrashRecord { prefixes, not_before_unix_ms, doomed: false }
 }
 
@@ -172,48 +182,50 @@ async fn write_rows(
     let write = |batch: Result<Vec<Write>, EditError>| async move {
         let batch = batch?;
         let rows = batch.len() as u64;
-        editor.commit(commit_of(Vec::new(), batch)).await?;
+        editor.commit(new_commit(Vec::new(), batch)).await?;
         progress.stored.fetch_add(rows, Ordering::Relaxed);
         Ok::<(), EditError>(())
     };
     let batches = futures::stream::iter(batches(generation.root, file));
-    let mut written = pin!(batches.map(write).buffer_unordered(COMMITS_MAX));
-    let mut renewed = Instant::now();
-    while let Some(done) = written.next().await {
-        done?;
-        if renewed.elapsed() > RENEWED_EVERY {
+    let mut commits = pin!(batches.map(write).buffer_unordered(COMMIT_CONCURRENCY));
+    let mut renewed_at = Instant::now();
+    while let Some(result) = commits.next().await {
+        result?;
+        if renewed_at.elapsed() > RENEW_INTERVAL {
             renew(editor, generation).await?;
-            renewed = Instant::now();
+            renewed_at = Instant::now();
         }
     }
     Ok(())
 }
 
-/// Says anew until when the rows are wanted.
+/// Extends the expiry time of the generation's trash record.
 async fn renew(editor: &Editor, generation: &mut Generation) -> Result<(), EditError> {
     let key = keys::trash(generation.root);
-    let note = trash(vec![keys::rows(generation.root)], clock::unix_ms() + EXPIRES_MS);
-    let compares = vec![plan::compare(key.clone(), generation.trash)];
-    generation.trash = editor.commit(commit_of(compares, vec![plan::put(key, &note)?])).await?;
+    let trash_record = new_trash_record(vec![keys::rows(generation.root)], clock::unix_ms() + EXPIRES_MS);
+    let compares = vec![plan::compare(key.clone(), generation.trash_version)];
+    generation.trash_version =
+        editor.commit(new_commit(compares, vec![plan::put(key, &trash_record)?])).await?;
     Ok(())
 }
 
-/// The rows in commits of bounded size. They are made one by one, since whoever waits for the import is told meanwhile how
-/// far it is.
+/// Splits the rows into batches of bounded size. They are encoded lazily, so that progress is reported from
+/// the start.
 fn batches(root: Id, file: &ZoneFile) -> impl Iterator<Item = Result<Vec<Write>, EditError>> {
     let write = move |(owner, set): &(Vec<u8>, RecordSetRecord)| {
         plan::put(keys::record_set(root, owner, &set.rtype), set)
     };
     let mut writes = file.sets.iter().map(write).peekable();
     std::iter::from_fn(move || {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while let Some(write) = writes.next_if(|write| {
             bytes += write.as_ref().map_or(0, size);
             batch.is_empty() || (batch.len() < ROWS_MAX && bytes <= COMMIT_BYTES_MAX)
         }) {
             match write {
                 Ok(write) => batch.push(write),
-                Err(refused) => return Some(Err(refused.into())),
+                Err(error) => return Some(Err(error.into())),
             }
         }
         (!batch.is_empty()).then_some(Ok(batch))
@@ -227,24 +239,25 @@ fn size(write: &Write) -> usize {
     }
 }
 
-/// The zone as it will be, and the commit that makes it so.
-async fn flip(
+/// Returns the new zone record and the commit that switches the zone to the new generation.
+async fn plan_cutover(
     editor: &Editor,
     name: &ZoneName,
     file: &ZoneFile,
     author: &Author,
     generation: &Generation,
-    Before { zone: before, servers }: &Before,
+    PreviousState { zone: previous, servers }: &PreviousState,
 ) -> Result<(ZoneRecord, Commit), EditError> {
-    let mut zone = successor(name, file, author, generation.root, before.as_ref().map(|stored| &stored.zone));
+    let mut zone =
+        next_zone_record(name, file, author, generation.root, previous.as_ref().map(|stored| &stored.zone));
     zone.record_sets += u64::from(servers.is_some());
-    let mut entry = entry(editor, &zone, file, author, before.as_ref()).await?;
-    // Those that are kept did not change.
+    let mut entry = change_entry(editor, &zone, file, author, previous.as_ref()).await?;
+    // Retained name servers are not part of the change.
     entry.removed.retain(|set| Some(set) != servers.as_ref());
-    let version = before.as_ref().map_or(Version(0), |stored| stored.version);
+    let version = previous.as_ref().map_or(Version(0), |stored| stored.version);
     let compares = vec![
         plan::compare(name.key(), version),
-        plan::compare(keys::trash(generation.root), generation.trash),
+        plan::compare(keys::trash(generation.root), generation.trash_version),
     ];
     let mut writes = vec![plan::put(name.key(), &zone)?, Write::Delete { key: keys::trash(generation.root) }];
     if let Some(servers) = servers {
@@ -254,27 +267,27 @@ async fn flip(
         Err(plan::Refused::TooLarge { .. }) => plan::log_entry(&zone, &unlisted(entry))?,
         other => other?,
     });
-    if let Some(Stored { zone: old, .. }) = before {
-        let note = trash(vec![keys::rows(old.root)], author.at_unix_ms);
-        writes.push(plan::put(keys::trash(old.root), &note)?);
+    if let Some(Stored { zone: old, .. }) = previous {
+        let trash_record = new_trash_record(vec![keys::rows(old.root)], author.at_unix_ms);
+        writes.push(plan::put(keys::trash(old.root), &trash_record)?);
     }
-    Ok((zone, commit_of(compares, writes)))
+    Ok((zone, new_commit(compares, writes)))
 }
 
 fn unlisted(entry: ChangeRecord) -> ChangeRecord {
     ChangeRecord { removed: Vec::new(), added: Vec::new(), unlisted: true, ..entry }
 }
 
-fn successor(
+fn next_zone_record(
     name: &ZoneName,
     file: &ZoneFile,
     author: &Author,
     root: Id,
-    before: Option<&ZoneRecord>,
+    previous: Option<&ZoneRecord>,
 ) -> ZoneRecord {
     let record_sets = file.sets.len() as u64 + 1;
     let soa = file.soa.clone();
-    match before {
+    match previous {
         Some(old) if file.keeps_apex => {
             let serial = plan::next_serial(old.serial);
             ZoneRecord { root, serial, record_sets, change_seq: old.change_seq + 1, ..old.clone() }
@@ -297,13 +310,13 @@ fn successor(
     }
 }
 
-/// The log's entry: what differs, as long as both sides are small enough to be compared and listed.
-async fn entry(
+/// Builds the change log entry. It lists the differences only if the old and new zone are small enough.
+async fn change_entry(
     editor: &Editor,
     zone: &ZoneRecord,
     file: &ZoneFile,
     author: &Author,
-    before: Option<&Stored>,
+    previous: Option<&Stored>,
 ) -> Result<ChangeRecord, EditError> {
     let entry = ChangeRecord {
         serial: zone.serial,
@@ -314,12 +327,12 @@ async fn entry(
         added: Vec::new(),
         unlisted: false,
     };
-    let before_sets = before.map_or(0, |stored| stored.zone.record_sets);
-    if before_sets.saturating_add(zone.record_sets) > LISTED_SETS_MAX as u64 {
+    let previous_sets = previous.map_or(0, |stored| stored.zone.record_sets);
+    if previous_sets.saturating_add(zone.record_sets) > LISTED_SETS_MAX as u64 {
         return Ok(unlisted(entry));
     }
     let mut removed = Vec::new();
-    if let Some(Stored { zone: old, .. }) = before {
+    if let Some(Stored { zone: old, .. }) = previous {
         removed = all_rows(editor, old.root).await?;
         removed.push(plan::soa_set(old));
     }
@@ -335,13 +348,14 @@ fn without_common(removed: Sets, added: Sets) -> (Sets, Sets) {
     let key = |set: &RecordSetRecord| (set.name.to_ascii_lowercase(), set.rtype.clone());
     let old: std::collections::BTreeMap<_, _> = removed.iter().map(|set| (key(set), set.clone())).collect();
     let new: std::collections::BTreeMap<_, _> = added.iter().map(|set| (key(set), set.clone())).collect();
-    let gone = removed.into_iter().filter(|set| new.get(&key(set)) != Some(set)).collect();
-    let come = added.into_iter().filter(|set| old.get(&key(set)) != Some(set)).collect();
-    (gone, come)
+    let only_old = removed.into_iter().filter(|set| new.get(&key(set)) != Some(set)).collect();
+    let only_new = added.into_iter().filter(|set| old.get(&key(set)) != Some(set)).collect();
+    (only_old, only_new)
 }
 
 async fn all_rows(editor: &Editor, root: Id) -> Result<Sets, EditError> {
-    let (mut sets, mut token) = (Vec::new(), None);
+    let mut sets = Vec::new();
+    let mut token = None;
     loop {
         let page = editor.store().scan(&keys::rows(root), ROWS_MAX, token.as_ref()).await?;
         for record in &page.records {
@@ -354,10 +368,14 @@ async fn all_rows(editor: &Editor, root: Id) -> Result<Sets, EditError> {
     }
 }
 
-/// A lost race is tried again, unless what was lost are the rows.
-async fn still_ours(editor: &Editor, name: &ZoneName, generation: &Generation) -> Result<(), EditError> {
-    let note = editor.store().get(&keys::trash(generation.root), Version(0)).await?;
-    if note.is_some_and(|note| note.version == generation.trash) {
+/// Fails if the sweeper has claimed the generation. Any other conflict can be retried.
+async fn check_not_expired(
+    editor: &Editor,
+    name: &ZoneName,
+    generation: &Generation,
+) -> Result<(), EditError> {
+    let trash_record = editor.store().get(&keys::trash(generation.root), Version(0)).await?;
+    if trash_record.is_some_and(|trash_record| trash_record.version == generation.trash_version) {
         return Ok(());
     }
     Err(EditError::ImportExpired { zone: name.text.clone() })

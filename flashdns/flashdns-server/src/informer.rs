@@ -1,9 +1,9 @@
 //! The informer: watches the metadata store and publishes a catalog after each revision.
 //!
-//! It is a reconciler: the catalog is a function of the records, computed by [`state`]; this file only moves
-//! things. A revision is published whole or not at all, and so is a list. When the store is away, what was
-//! published stays, and [`ServingStatus`] says how old it is; when everything has to be listed again, the old catalog
-//! goes on answering until the list is complete. Every few seconds of change, and at the end, the zones are saved.
+//! The catalog is a function of the records, computed by [`state`]; this module only drives the I/O. Each
+//! revision and each full listing is published atomically. While the store is unreachable, the last catalog
+//! stays in service and [`ServingStatus`] reports its age. It also stays in service until a relist is
+//! complete. A checkpoint is saved periodically after changes, and at shutdown.
 
 pub(crate) mod publisher;
 mod serving;
@@ -22,7 +22,7 @@ use tokio::task::{JoinError, JoinSet, block_in_place};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    publisher::{Publisher, Signed},
+    publisher::{Publisher, SigningResult},
     state::{Loading, Merged, State},
 };
 use crate::{
@@ -32,68 +32,68 @@ use crate::{
     serving_status::ServingStatus,
 };
 
-/// Follows the store for the data plane.
+/// Keeps the data plane in sync with the metadata store.
 #[derive(Debug)]
 pub(crate) struct Informer {
     store: ServiceStore,
     follow: Follow,
     publisher: Publisher,
-    served: ServingStatus,
+    serving_status: ServingStatus,
     checkpoints: CheckpointStore,
-    checkpoint_every: Duration,
-    /// A list that is not complete, of which nothing is served.
+    checkpoint_interval: Duration,
+    /// The listing in progress. It is not served until it is complete.
     loading: Loading,
     state: Option<State>,
     merges: JoinSet<Merged>,
-    /// The one save that may be under way, which answers the revision that it saved.
+    /// The running checkpoint save, if any. It returns the saved revision.
     saving: JoinSet<Result<Version, CheckpointError>>,
-    saved: Version,
+    saved_revision: Version,
     save_due: Instant,
     /// A zone was signed since the last save began.
     has_new_signatures: bool,
 }
 
-/// What a feed does next.
-enum Next {
+/// An event for the informer's main loop.
+enum InformerEvent {
     Update(Update),
     Merged(Result<Merged, JoinError>),
     Saved(Result<Result<Version, CheckpointError>, JoinError>),
     SaveDue,
-    Signed(Box<Signed>),
+    Signed(Box<SigningResult>),
 }
 
 impl Informer {
     pub(crate) fn new(
         store: ServiceStore,
         publisher: Publisher,
-        served: ServingStatus,
+        serving_status: ServingStatus,
         checkpoints: CheckpointStore,
-        checkpoint_every: Duration,
+        checkpoint_interval: Duration,
     ) -> Informer {
         Informer {
             follow: Follow::new(Arc::new(store.clone()), keys::PREFIX),
             store,
             publisher,
-            served,
+            serving_status,
             checkpoints,
-            checkpoint_every,
+            checkpoint_interval,
             loading: Loading::default(),
             state: None,
             merges: JoinSet::new(),
             saving: JoinSet::new(),
-            saved: Version(0),
+            saved_revision: Version(0),
             save_due: Instant::now(),
             has_new_signatures: false,
         }
     }
 
-    /// Serves what was saved last, until the store is heard of.
+    /// Serves a checkpoint until the store is reachable.
     pub(crate) fn restore(&mut self, checkpoint: Checkpoint) {
         let age = u64::try_from(clock::unix_ms() - checkpoint.written_unix_ms).unwrap_or(0);
         let revision = checkpoint.revision;
         let state = State::restore(checkpoint);
         self.publisher.restore(&state);
-        self.served.note_checkpoint(revision, Duration::from_millis(age));
+        self.serving_status.record_checkpoint(revision, Duration::from_millis(age));
         tracing::info!(
             revision = revision.0,
             age_ms = age,
@@ -101,71 +101,72 @@ impl Informer {
         );
     }
 
-    /// Follows until `shutdown`, then saves.
+    /// Watches the store until `shutdown`, then saves a checkpoint.
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
         if shutdown.run_until_cancelled(self.store.opened()).await.is_none() {
             return;
         }
-        while let Some(next) = shutdown.run_until_cancelled(self.next()).await {
-            self.take(next);
+        while let Some(event) = shutdown.run_until_cancelled(self.next_event()).await {
+            self.handle(event);
         }
         self.save_last().await;
     }
 
-    async fn next(&mut self) -> Next {
+    async fn next_event(&mut self) -> InformerEvent {
         let wants_save = self.saving.is_empty() && self.needs_save();
         let save_due = tokio::time::Instant::from_std(self.save_due);
         let save_due: OptionFuture<_> = wants_save.then(|| tokio::time::sleep_until(save_due)).into();
         tokio::select! {
-            update = self.follow.next() => Next::Update(update),
-            Some(merged) = self.merges.join_next() => Next::Merged(merged),
-            Some(saved) = self.saving.join_next() => Next::Saved(saved),
-            Some(signed) = self.publisher.signed() => Next::Signed(Box::new(signed)),
-            Some(()) = save_due => Next::SaveDue,
+            update = self.follow.next() => InformerEvent::Update(update),
+            Some(merged) = self.merges.join_next() => InformerEvent::Merged(merged),
+            Some(save_result) = self.saving.join_next() => InformerEvent::Saved(save_result),
+            Some(signed) = self.publisher.next_signed() => InformerEvent::Signed(Box::new(signed)),
+            Some(()) = save_due => InformerEvent::SaveDue,
         }
     }
 
-    fn take(&mut self, next: Next) {
-        match next {
-            Next::Update(Update::Page(page)) => self.load(page),
-            Next::Update(Update::Revision(revision)) => self.apply(&revision),
-            Next::Update(Update::Lost(lost)) => self.note_lost(&lost),
-            Next::Merged(Ok(merged)) => self.finish_merge(merged),
-            Next::Merged(Err(error)) => {
+    fn handle(&mut self, event: InformerEvent) {
+        match event {
+            InformerEvent::Update(Update::Page(page)) => self.load(page),
+            InformerEvent::Update(Update::Revision(revision)) => self.apply(&revision),
+            InformerEvent::Update(Update::Lost(lost)) => self.on_watch_lost(&lost),
+            InformerEvent::Merged(Ok(merged)) => self.finish_merge(merged),
+            InformerEvent::Merged(Err(error)) => {
                 tracing::error!(%error, "merging a zone failed; it is served unmerged")
             }
-            Next::Saved(saved) => self.note_saved(saved),
-            Next::SaveDue => self.begin_save(),
-            Next::Signed(signed) => {
+            InformerEvent::Saved(save_result) => self.on_save_finished(save_result),
+            InformerEvent::SaveDue => self.begin_save(),
+            InformerEvent::Signed(signed) => {
                 self.publisher.finish(*signed);
                 self.has_new_signatures = true;
             }
         }
     }
 
-    /// Takes a page of the list; the complete list is published in one go.
+    /// Adds a page of the listing, and publishes the whole listing after its last page.
     fn load(&mut self, page: Page) {
         let Page { records, revision, next, .. } = page;
         block_in_place(|| records.into_iter().for_each(|record| self.loading.add(record)));
         if next.is_none() {
-            let loaded = mem::take(&mut self.loading);
-            self.replace(block_in_place(|| loaded.finish(revision)));
+            let listing = mem::take(&mut self.loading);
+            self.replace(block_in_place(|| listing.finish(revision)));
         }
     }
 
     fn replace(&mut self, state: State) {
-        // Merges of the state before belong to nobody any more.
+        // Discard merges that belong to the previous state.
         self.merges = JoinSet::new();
         self.publisher.replace(&state);
-        self.served.note_loaded(state.version());
-        let (revision, zones) = (state.version().0, self.served.zone_count());
+        self.serving_status.record_loaded(state.version());
+        let revision = state.version().0;
+        let zones = self.serving_status.zone_count();
         tracing::info!(revision, zones, "zones loaded from the metadata store");
         self.state = Some(state);
     }
 
-    fn note_lost(&mut self, lost: &Lost) {
+    fn on_watch_lost(&mut self, lost: &Lost) {
         tracing::warn!(error = %chain(lost), "lost the watch on the metadata store; serving the last known zones");
-        self.served.note_error(chain(lost).to_string());
+        self.serving_status.record_error(chain(lost).to_string());
         self.loading = Loading::default();
     }
 
@@ -180,7 +181,7 @@ impl Informer {
         }
         let version = state.version();
         self.publisher.update(state, touched);
-        self.served.note_applied(version);
+        self.serving_status.record_applied(version);
     }
 
     fn finish_merge(&mut self, merged: Merged) {
@@ -191,14 +192,16 @@ impl Informer {
     }
 
     fn needs_save(&self) -> bool {
-        self.has_new_signatures || self.state.as_ref().is_some_and(|state| state.version() != self.saved)
+        self.has_new_signatures
+            || self.state.as_ref().is_some_and(|state| state.version() != self.saved_revision)
     }
 
     fn begin_save(&mut self) {
         let Some(state) = &self.state else { return };
-        self.save_due = Instant::now() + self.checkpoint_every;
+        self.save_due = Instant::now() + self.checkpoint_interval;
         self.has_new_signatures = false;
-        let (zones, version) = (self.publisher.zones(), state.version());
+        let zones = self.publisher.zones();
+        let version = state.version();
         let checkpoints = self.checkpoints.clone();
         self.saving.spawn_blocking(move || {
             checkpoints.save_zones(version, clock::unix_ms(), &zones)?;
@@ -206,13 +209,13 @@ impl Informer {
         });
     }
 
-    fn note_saved(&mut self, saved: Result<Result<Version, CheckpointError>, JoinError>) {
-        // A failed save is repeated.
-        self.saved = Version::ABSENT;
-        match saved {
+    fn on_save_finished(&mut self, save_result: Result<Result<Version, CheckpointError>, JoinError>) {
+        // Reset this first, so that a failed save is retried.
+        self.saved_revision = Version::ABSENT;
+        match save_result {
             Ok(Ok(version)) => {
-                self.saved = version;
-                self.served.note_saved(version);
+                self.saved_revision = version;
+                self.serving_status.record_saved(version);
             }
             Ok(Err(error)) => tracing::error!(error = %chain(&error), "could not save the checkpoint"),
             Err(error) => tracing::error!(%error, "could not save the checkpoint"),
@@ -220,14 +223,14 @@ impl Informer {
     }
 
     async fn save_last(&mut self) {
-        while let Some(saved) = self.saving.join_next().await {
-            self.note_saved(saved);
+        while let Some(save_result) = self.saving.join_next().await {
+            self.on_save_finished(save_result);
         }
         if self.needs_save() {
             self.begin_save();
         }
-        while let Some(saved) = self.saving.join_next().await {
-            self.note_saved(saved);
+        while let Some(save_result) = self.saving.join_next().await {
+            self.on_save_finished(save_result);
         }
     }
 }

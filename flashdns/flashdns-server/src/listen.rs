@@ -1,7 +1,7 @@
-//! Binds what DNS is served on: for each address one TCP listener and the sockets of all UDP workers.
+//! Binds the DNS sockets: for each address, one TCP listener and one UDP socket per worker.
 //!
-//! TCP comes first: `SO_REUSEPORT` lets a second process share a UDP port silently, and the TCP listener, which is
-//! not shared, is what makes it fail instead. Nothing is served before all is bound.
+//! TCP is bound first. `SO_REUSEPORT` would let a second process silently share the UDP port, but the
+//! exclusive TCP listener makes that process fail. Serving starts only after all sockets are bound.
 
 use std::{
     io,
@@ -12,49 +12,46 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::{config::DnsConfig, udp};
 
-/// Connections that wait in the kernel to be accepted.
+/// Length of the kernel's accept queue.
 const BACKLOG: i32 = 1024;
 
-/// Times that another free port is tried, where any will do.
+/// Maximum number of attempts to find a free port when port 0 is configured.
 const ATTEMPTS_MAX: u32 = 16;
 
-/// An address that DNS cannot be served on.
+/// A failure to bind a DNS listen address.
 #[derive(Debug, thiserror::Error)]
 #[error("dns.listen: cannot bind {address} for {transport}")]
 pub struct ListenError {
-    /// Which.
+    /// The address that could not be bound.
     pub address: SocketAddr,
     /// `TCP` or `UDP`.
     pub transport: &'static str,
-    /// What the kernel said.
+    /// The operating system's error.
     #[source]
     pub source: io::Error,
 }
 
-/// Everything that is bound; nothing is read from it yet.
+/// The bound sockets, before serving starts.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     pub(crate) tcp: Vec<TcpListener>,
     pub(crate) udp: udp::Sockets,
-    pub(crate) plan: udp::Plan,
+    pub(crate) udp_config: udp::WorkerConfig,
 }
 
 /// Binds all addresses. Port 0 becomes a port that is free for both transports.
-///
-/// # Errors
-/// The first address that cannot be had.
 pub(crate) fn bind(config: &DnsConfig) -> Result<Listeners, ListenError> {
     let mut attempt = 1;
     loop {
         match try_bind(config) {
-            Err(error) if attempt < ATTEMPTS_MAX && may_choose_again(config, &error) => attempt += 1,
+            Err(error) if attempt < ATTEMPTS_MAX && is_ephemeral_port_clash(config, &error) => attempt += 1,
             other => return other,
         }
     }
 }
 
-/// A port that is free for TCP may be taken for UDP.
-fn may_choose_again(config: &DnsConfig, error: &ListenError) -> bool {
+/// Whether the kernel chose a TCP port that is in use for UDP, so that another attempt may succeed.
+fn is_ephemeral_port_clash(config: &DnsConfig, error: &ListenError) -> bool {
     error.source.kind() == io::ErrorKind::AddrInUse && !config.listen.contains(&error.address)
 }
 
@@ -62,16 +59,24 @@ fn try_bind(config: &DnsConfig) -> Result<Listeners, ListenError> {
     let mut tcp = Vec::with_capacity(config.listen.len());
     let mut addresses = Vec::with_capacity(config.listen.len());
     for &address in &config.listen {
-        let failed = |source| ListenError { address, transport: "TCP", source };
-        let listener = bind_tcp(address).map_err(failed)?;
-        addresses.push(listener.local_addr().map_err(failed)?);
+        let tcp_error = |source| ListenError { address, transport: "TCP", source };
+        let listener = bind_tcp(address).map_err(tcp_error)?;
+        addresses.push(listener.local_addr().map_err(tcp_error)?);
         tcp.push(listener);
     }
     let workers = if config.workers == 0 { udp::core_count() } else { config.workers };
-    let plan = udp::Plan { addresses, workers, payload_max: config.udp_payload_max, pin: config.pin_workers };
-    let udp =
-        udp::bind(&plan).map_err(|(address, source)| ListenError { address, transport: "UDP", source })?;
-    Ok(Listeners { tcp, udp, plan })
+    let udp_config = udp::WorkerConfig {
+        addresses,
+        workers,
+        payload_max: config.udp_payload_max,
+        pin: config.pin_workers,
+    };
+    let udp = udp::bind(&udp_config).map_err(|(address, source)| ListenError {
+        address,
+        transport: "UDP",
+        source,
+    })?;
+    Ok(Listeners { tcp, udp, udp_config })
 }
 
 fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
@@ -97,16 +102,16 @@ mod tests {
 
     #[test]
     fn port_0_is_one_port_for_both_transports() {
-        let bound = bind(&config("127.0.0.1:0".parse().unwrap())).unwrap();
-        let address = bound.tcp[0].local_addr().unwrap();
+        let listeners = bind(&config("127.0.0.1:0".parse().unwrap())).unwrap();
+        let address = listeners.tcp[0].local_addr().unwrap();
         assert_ne!(address.port(), 0);
-        assert_eq!(bound.plan.addresses, [address]);
+        assert_eq!(listeners.udp_config.addresses, [address]);
     }
 
     #[test]
-    fn port_of_another_process_is_refused_by_address_and_transport() {
+    fn port_in_use_error_names_address_and_transport() {
         let first = bind(&config("127.9.0.1:0".parse().unwrap())).unwrap();
-        let address = first.plan.addresses[0];
+        let address = first.udp_config.addresses[0];
         let error = bind(&config(address)).unwrap_err();
         assert_eq!((error.address, error.transport), (address, "TCP"));
         drop(first);

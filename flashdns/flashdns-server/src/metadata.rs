@@ -1,8 +1,7 @@
-//! FlashDNS's part of the metadata store: its namespace, its keys and records, and the backend behind them.
+//! FlashDNS's part of the metadata store: its namespace, keys, records and backends.
 //!
-//! [`ServiceStore`] is what the rest of the crate reads and writes through. Which backend stands behind it is
-//! `[metadata] backend`; nothing else in the crate can tell the difference. While none is there, the data plane goes on with
-//! what it has.
+//! The rest of the crate uses [`ServiceStore`], which hides the backend that `[metadata] backend` selects.
+//! While the backend is unavailable, the data plane keeps serving its current zones.
 
 pub(crate) mod backends;
 pub mod keys;
@@ -14,39 +13,39 @@ pub(crate) mod unknown_fields;
 use bytes::Bytes;
 use metadata_store::{Entity, LazyStore, Namespace, Record, StoreError};
 
-/// The namespace, by the table that all services share: Strong, named after the service.
+/// FlashDNS's namespace. As for all services, it uses Strong consistency and is named after the service.
 pub const NAMESPACE: Namespace = Namespace { name: "flashdns", prefix: PREFIX };
 
-/// Every key of FlashDNS is under it.
+/// The prefix of all FlashDNS keys.
 pub const PREFIX: &str = keys::PREFIX;
 
-/// FlashDNS's metadata store, whatever the backend, and before there is one.
+/// A backend-independent handle to the metadata store. It can be created before the backend is open.
 pub type ServiceStore = LazyStore;
 
 /// The former name of [`ServiceStore`].
 #[deprecated(note = "use `ServiceStore` for any backend, or `flashdns_server::FlareDbMetadataStore`")]
 pub type FlareDbMetadataStore = ServiceStore;
 
-/// The value of a record.
+/// Encodes a record as a store value.
 ///
 /// # Errors
-/// [`StoreError::Invalid`], which no record of ours should cause.
+/// [`StoreError::Invalid`] if serialization fails, which should not happen for this crate's records.
 pub fn encode<E: Entity>(record: &E) -> Result<Bytes, StoreError> {
     metadata_store::encode(record)
 }
 
-/// What is in a record.
+/// Decodes a stored record.
 ///
 /// # Errors
-/// [`StoreError::Corrupt`] when it is none of this kind.
+/// [`StoreError::Corrupt`] if the record is not a valid `E`.
 pub fn decode<E: Entity>(record: &Record) -> Result<E, StoreError> {
     record.decode()
 }
 
-/// What is in the value of `key`.
+/// Decodes the value stored at `key`.
 ///
 /// # Errors
-/// As [`decode`].
+/// Same as [`decode`].
 pub fn decode_value<E: Entity>(key: &str, value: &[u8]) -> Result<E, StoreError> {
     metadata_store::decode(key, value)
 }

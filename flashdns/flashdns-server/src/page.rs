@@ -1,22 +1,22 @@
-//! Page tokens of the API's lists: what is listed, and how far.
+//! Page tokens for the API's list calls.
 //!
-//! A token names the prefix that it pages through, so that one list's token cannot be used on another, and so
-//! that a list of record sets goes on in the generation that it began with, whatever was imported meanwhile.
+//! A token includes the key prefix being listed. This prevents its use with another list, and keeps a listing
+//! of record sets in its original generation even if the zone is imported meanwhile.
 
 use metadata_store::{LazyStore, Record, StoreError};
 use photon_records::{Listed, PageError, code};
 use photon_runtime::errors::chain;
 use tonic::Status;
 
-/// Between the prefix and the store's own token; in no key.
+/// Separates the prefix from the store's token. It never occurs in a key.
 const SEPARATOR: char = '#';
 
-/// Where a list goes on.
+/// A position in a listing.
 #[derive(Debug, Clone)]
 pub(crate) struct PageToken {
-    /// The keys that are paged through.
+    /// The key prefix being listed.
     pub(crate) prefix: String,
-    /// The caller's first page.
+    /// Whether this is the caller's first page.
     pub(crate) is_first: bool,
     /// The token of [`photon_records::page`].
     position: String,
@@ -28,18 +28,16 @@ impl PageToken {
         PageToken { prefix, is_first: true, position: String::new() }
     }
 
-    /// Reads a token of a list under `within`; an empty one is the first page of all of it.
-    ///
-    /// # Errors
-    /// `INVALID_ARGUMENT` for what this server did not hand out.
-    pub(crate) fn parse(text: &str, within: &str) -> Result<PageToken, Status> {
+    /// Parses a token whose prefix must start with `base_prefix`. An empty token means the first page.
+    pub(crate) fn parse(text: &str, base_prefix: &str) -> Result<PageToken, Status> {
         if text.is_empty() {
-            return Ok(PageToken::first(within.to_owned()));
+            return Ok(PageToken::first(base_prefix.to_owned()));
         }
-        let wrong = || Status::invalid_argument("page_token: invalid for this list; start again without it");
-        let (prefix, token) = text.split_once(SEPARATOR).ok_or_else(wrong)?;
-        if !prefix.starts_with(within) {
-            return Err(wrong());
+        let invalid_token =
+            || Status::invalid_argument("page_token: invalid for this list; start again without it");
+        let (prefix, token) = text.split_once(SEPARATOR).ok_or_else(invalid_token)?;
+        if !prefix.starts_with(base_prefix) {
+            return Err(invalid_token());
         }
         Ok(PageToken { prefix: prefix.to_owned(), is_first: false, position: token.to_owned() })
     }
@@ -58,13 +56,13 @@ impl PageToken {
             PageError::Store(error) => Status::new(code(error), chain(error).to_string()),
         })?;
         if !page.next_page_token.is_empty() {
-            page.next_page_token.insert_str(0, &PageToken::rows(&self.prefix));
+            page.next_page_token.insert_str(0, &PageToken::start_token(&self.prefix));
         }
         Ok(page)
     }
 
-    /// The token of the first rows, for a first page that has no room for any.
-    pub(crate) fn rows(prefix: &str) -> String {
+    /// Returns a token for the start of `prefix`, for a first page that was full before any row was read.
+    pub(crate) fn start_token(prefix: &str) -> String {
         format!("{prefix}{SEPARATOR}")
     }
 }

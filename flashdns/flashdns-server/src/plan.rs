@@ -1,9 +1,9 @@
-//! Decides what a change of a zone writes. Pure: no clock, no store, no randomness; they come in as arguments.
+//! Computes the commit for a zone change. The module is pure: time and store contents are arguments.
 //!
-//! A plan is one atomic commit: the compares that make it true only of what was read, the changed rows, the zone
-//! with its next serial, the entry in the log, and the answer kept for a repeat. Since every change of a zone
-//! compares and writes the zone's own record, two changes of one zone can never both be planned from the same
-//! state and both commit: serials are never shared, and rules over several record sets (a CNAME is alone) hold.
+//! A plan is one atomic commit. It has compares on the records that were read, and writes the changed rows,
+//! the zone record with its next serial, the change log entry and the response for idempotent retries. Every
+//! change compares and writes the zone record, so two changes planned from the same state cannot both commit.
+//! This keeps serials unique and upholds rules that span record sets, such as CNAME exclusivity.
 
 use std::{
     borrow::Cow,
@@ -20,74 +20,75 @@ use crate::metadata::{
 /// A log entry larger than this does not fit a value of the store together with its envelope.
 const LOG_BYTES_MAX: usize = 900 << 10;
 
-/// Record sets of one owner; there are not nearly as many types in use.
+/// Maximum number of record sets per owner, far more than the number of types in use.
 pub const OWNER_SETS_MAX: usize = 1000;
 
-/// What has to be true of a record set for a change to take place.
+/// A condition that a record set must meet for a change to apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
-    /// Anything.
+    /// No condition.
     None,
-    /// It is not there.
+    /// The set must not exist.
     Absent,
-    /// It is there, at this version unless that is 0.
+    /// The set must exist, at this version unless it is 0.
     Present(Version),
 }
 
-/// A wanted change of one record set, validated as far as it can be alone.
+/// A requested change to one record set, already validated in isolation.
 #[derive(Debug, Clone)]
 pub struct SetChange {
     /// Owner in wire form, lower case.
     pub owner: Vec<u8>,
-    /// What it becomes; no data means that it goes.
+    /// The new contents. Empty data deletes the set.
     pub set: RecordSetRecord,
-    /// What has to be true before.
+    /// The condition on the current set.
     pub precondition: Precondition,
-    /// The TTL of a set that is there holds, in place of the one in `set`.
+    /// Whether to keep the existing set's TTL instead of using the one in `set`.
     pub keeps_ttl: bool,
 }
 
-/// Who changes, when and why.
+/// The actor, comment and time that the change log records.
 #[derive(Debug, Clone)]
 pub struct Author {
     /// The principal, as the log shows it.
     pub actor: String,
-    /// In the words of the one who changes.
+    /// The actor's comment.
     pub comment: String,
-    /// Now.
+    /// The time of the change.
     pub at_unix_ms: i64,
 }
 
-/// A wanted change of one zone.
+/// A requested change to one zone.
 #[derive(Debug, Clone)]
 pub struct Request {
     /// Changed record sets, each at most once.
     pub changes: Vec<SetChange>,
-    /// A new start of authority.
+    /// New SOA fields, if they change.
     pub soa: Option<SoaRecord>,
-    /// Version that the zone has to be at; 0: any.
+    /// The required version of the zone record, or 0 for any.
     pub expected: Version,
-    /// Who, when, why.
+    /// The attribution for the change log.
     pub author: Author,
     /// The caller's idempotency id with the fingerprint of its request.
     pub repeat: Option<(String, u32)>,
 }
 
-/// A row as it was read.
+/// A stored record set with its version.
 #[derive(Debug, Clone)]
 pub struct Row {
-    /// What is there.
+    /// The record set.
     pub set: RecordSetRecord,
-    /// Since when.
+    /// The revision that last wrote the row.
     pub version: Version,
 }
 
-/// What a change is decided on: the zone, and every row of every owner that the request touches, by key.
+/// The state that a change is planned against: the zone record and all rows of the owners that the request
+/// touches.
 #[derive(Debug, Clone)]
 pub struct Basis {
     /// The zone.
     pub zone: ZoneRecord,
-    /// Its version.
+    /// The version of the zone record.
     pub version: Version,
     /// The zone's own name in wire form, lower case.
     pub apex: Vec<u8>,
@@ -95,55 +96,55 @@ pub struct Basis {
     pub rows: BTreeMap<String, Row>,
 }
 
-/// A commit that carries out a request.
+/// The commit that implements a request.
 #[derive(Debug, Clone)]
 pub struct Planned {
-    /// What it depends on.
+    /// The commit's preconditions.
     pub compares: Vec<Compare>,
-    /// What it writes.
+    /// The commit's writes.
     pub writes: Vec<Write>,
-    /// The zone as it will be.
+    /// The zone record after the commit.
     pub zone: ZoneRecord,
-    /// Record sets that it writes, in the order of the request.
+    /// The record sets that the request writes, in request order.
     pub record_sets: Vec<RecordSetRecord>,
 }
 
-/// Why a request is not carried out. Nothing was written.
+/// The reason why a change request was rejected. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// The zone is at another version than the caller expects.
+    /// The zone's version differs from the expected one.
     #[error("zone {zone}: expected version {}, found {}", expected.0, found.0)]
     ZoneVersion {
-        /// Which.
+        /// The zone's name.
         zone: String,
-        /// What the caller expects.
+        /// The expected version.
         expected: Version,
-        /// What is there.
+        /// The current version.
         found: Version,
     },
-    /// The record set is at another version than the caller expects.
+    /// The record set's version differs from the expected one.
     #[error("{name} {rtype}: expected version {}, found {}", expected.0, found.0)]
     SetVersion {
         /// Owner.
         name: String,
         /// Type.
         rtype: String,
-        /// What the caller expects.
+        /// The expected version.
         expected: Version,
-        /// What is there.
+        /// The current version.
         found: Version,
     },
-    /// It had to be absent.
+    /// The record set exists, but the precondition requires it to be absent.
     #[error("{name} {rtype}: already exists, at version {}; update it instead", found.0)]
     Exists {
         /// Owner.
         name: String,
         /// Type.
         rtype: String,
-        /// What is there.
+        /// The current version.
         found: Version,
     },
-    /// It had to be there.
+    /// The record set does not exist, but the precondition requires it.
     #[error("{name} {rtype}: does not exist; create it instead")]
     Absent {
         /// Owner.
@@ -151,47 +152,48 @@ pub enum Refused {
         /// Type.
         rtype: String,
     },
-    /// RFC 2181 §10.1, RFC 6672 §2.4.
+    /// A CNAME would share its owner with another type (RFC 2181 §10.1, RFC 6672 §2.4).
     #[error("{name} {alone}: cannot coexist with {other} at the same name")]
     NotAlone {
         /// Owner.
         name: String,
         /// `CNAME`.
         alone: String,
-        /// What else would be there.
+        /// The conflicting type.
         other: String,
     },
-    /// One record at most.
+    /// A CNAME or DNAME set would have more than one record.
     #[error("{name} {rtype}: found {found} records, expected 1")]
     NotSingle {
         /// Owner.
         name: String,
         /// `CNAME` or `DNAME`.
         rtype: String,
-        /// How many would be there.
+        /// The resulting number of records.
         found: usize,
     },
-    /// A change reads everything of the owners that it touches.
+    /// An owner would exceed [`OWNER_SETS_MAX`]. The limit exists because a change reads all sets of each
+    /// owner that it touches.
     #[error("{name}: {found} types of records, expected at most {OWNER_SETS_MAX}")]
     OwnerFull {
         /// Owner.
         name: String,
-        /// How many there would be.
+        /// The resulting number of record sets.
         found: usize,
     },
-    /// A zone without name servers is no zone.
+    /// The change would remove the apex NS set.
     #[error("{zone} NS: the apex name servers cannot be removed; replace them instead")]
     NoNameServers {
-        /// Which.
+        /// The zone's name.
         zone: String,
     },
-    /// The log could not tell what happened.
+    /// The change log entry would exceed the size limit.
     #[error("the change takes {found} bytes in the change log, and the limit is {LOG_BYTES_MAX}; split it")]
     TooLarge {
-        /// Bytes.
+        /// The entry's size in bytes.
         found: usize,
     },
-    /// A record cannot be written.
+    /// A record cannot be serialized.
     #[error("record cannot be stored: {0}")]
     Unencodable(String),
 }
@@ -203,11 +205,11 @@ pub fn next_serial(current: u32) -> u32 {
 
 /// Whether `candidate` is newer than `current` (RFC 1982 §3.2).
 pub fn is_newer(candidate: u32, current: u32) -> bool {
-    let ahead = candidate.wrapping_sub(current);
-    ahead != 0 && ahead < 1 << 31
+    let distance = candidate.wrapping_sub(current);
+    distance != 0 && distance < 1 << 31
 }
 
-/// The request with the TTLs that are there wherever a change keeps them.
+/// Returns the request with the stored TTL filled into each change that has `keeps_ttl`.
 pub fn with_kept_ttls<'a>(basis: &Basis, request: &'a Request) -> Cow<'a, Request> {
     if !request.changes.iter().any(|change| change.keeps_ttl) {
         return Cow::Borrowed(request);
@@ -221,10 +223,11 @@ pub fn with_kept_ttls<'a>(basis: &Basis, request: &'a Request) -> Cow<'a, Reques
     Cow::Owned(request)
 }
 
-/// The commit for `request` on `basis`; `None` when everything is already as it asks.
+/// Plans the commit for `request`. Returns `None` if the request changes nothing.
 ///
 /// # Errors
-/// What in the request cannot be, on this basis.
+/// If a version or precondition does not match, the result would break a zone rule, or the log entry is too
+/// large.
 pub fn plan(basis: &Basis, request: &Request) -> Result<Option<Planned>, Refused> {
     check_zone_version(basis, request.expected)?;
     for change in &request.changes {
@@ -235,7 +238,7 @@ pub fn plan(basis: &Basis, request: &Request) -> Result<Option<Planned>, Refused
         return Ok(None);
     }
     check_owners(basis, request)?;
-    let zone = successor(basis, request, &effect);
+    let zone = next_zone_record(basis, request, &effect);
     let entry = ChangeRecord {
         serial: zone.serial,
         at_unix_ms: request.author.at_unix_ms,
@@ -248,19 +251,19 @@ pub fn plan(basis: &Basis, request: &Request) -> Result<Option<Planned>, Refused
     effect.compares.push(compare(keys::zone(&basis.apex), basis.version));
     effect.writes.push(put(keys::zone(&basis.apex), &zone)?);
     effect.writes.push(log_entry(&zone, &entry)?);
-    keep_answer(&zone, request, &mut effect)?;
+    store_response(&zone, request, &mut effect)?;
     Ok(Some(Planned {
         compares: effect.compares,
         writes: effect.writes,
         zone,
-        record_sets: wanted_sets(request),
+        record_sets: desired_sets(request),
     }))
 }
 
-/// The log's write for `entry` as the zone's newest change.
+/// Builds the write that stores `entry` as the zone's newest change.
 ///
 /// # Errors
-/// [`Refused::TooLarge`].
+/// [`Refused::TooLarge`] if the entry exceeds the size limit.
 pub fn log_entry(zone: &ZoneRecord, entry: &ChangeRecord) -> Result<Write, Refused> {
     let write = put(keys::change(zone.id, zone.change_seq), entry)?;
     match &write {
@@ -271,10 +274,10 @@ pub fn log_entry(zone: &ZoneRecord, entry: &ChangeRecord) -> Result<Write, Refus
     }
 }
 
-/// The write of one record.
+/// Builds the write of one record.
 ///
 /// # Errors
-/// [`Refused::Unencodable`], which no record of ours should cause.
+/// [`Refused::Unencodable`] if serialization fails, which should not happen for this crate's records.
 pub fn put<E: metadata_store::Entity>(key: String, record: &E) -> Result<Write, Refused> {
     let value = encode(record).map_err(|error| Refused::Unencodable(error.to_string()))?;
     Ok(Write::Put { key, value })
@@ -297,8 +300,8 @@ pub fn compare(key: String, version: Version) -> Compare {
     Compare { key, version }
 }
 
-/// The record sets that a request leaves behind, in its order.
-fn wanted_sets(request: &Request) -> Vec<RecordSetRecord> {
+/// The record sets that a request writes, in request order.
+fn desired_sets(request: &Request) -> Vec<RecordSetRecord> {
     request.changes.iter().map(|change| &change.set).filter(|set| !set.data.is_empty()).cloned().collect()
 }
 
@@ -310,7 +313,8 @@ fn check_zone_version(basis: &Basis, expected: Version) -> Result<(), Refused> {
 }
 
 fn check_precondition(basis: &Basis, change: &SetChange) -> Result<(), Refused> {
-    let (name, rtype) = (change.set.name.clone(), change.set.rtype.clone());
+    let name = change.set.name.clone();
+    let rtype = change.set.rtype.clone();
     let found = basis.rows.get(&row_key(basis, change)).map(|row| row.version);
     match (change.precondition, found) {
         (Precondition::Absent, Some(found)) => Err(Refused::Exists { name, rtype, found }),
@@ -326,7 +330,7 @@ pub(crate) fn row_key(basis: &Basis, change: &SetChange) -> String {
     keys::record_set(basis.zone.root, &change.owner, &change.set.rtype)
 }
 
-/// What the request really changes, as log and as writes. What is already as wanted is in neither.
+/// The effective differences of a request, as log contents and as writes. No-op changes are omitted.
 #[derive(Default)]
 struct Effect {
     removed: Vec<RecordSetRecord>,
@@ -345,15 +349,15 @@ fn differences(basis: &Basis, request: &Request) -> Result<Effect, Refused> {
         effect.added.push(soa_set(&ZoneRecord { soa: soa.clone(), serial, ..basis.zone.clone() }));
     }
     for change in &request.changes {
-        effect.note(row_key(basis, change), basis, &change.set)?;
+        effect.add_change(row_key(basis, change), basis, &change.set)?;
     }
     Ok(effect)
 }
 
 impl Effect {
-    fn note(&mut self, key: String, basis: &Basis, wanted: &RecordSetRecord) -> Result<(), Refused> {
+    fn add_change(&mut self, key: String, basis: &Basis, desired: &RecordSetRecord) -> Result<(), Refused> {
         let before = basis.rows.get(&key);
-        let after = (!wanted.data.is_empty()).then_some(wanted);
+        let after = (!desired.data.is_empty()).then_some(desired);
         if before.map(|row| &row.set) == after {
             return Ok(());
         }
@@ -370,7 +374,7 @@ impl Effect {
     }
 }
 
-fn successor(basis: &Basis, request: &Request, effect: &Effect) -> ZoneRecord {
+fn next_zone_record(basis: &Basis, request: &Request, effect: &Effect) -> ZoneRecord {
     let zone = basis.zone.clone();
     ZoneRecord {
         serial: next_serial(zone.serial),
@@ -381,17 +385,17 @@ fn successor(basis: &Basis, request: &Request, effect: &Effect) -> ZoneRecord {
     }
 }
 
-fn keep_answer(zone: &ZoneRecord, request: &Request, effect: &mut Effect) -> Result<(), Refused> {
+fn store_response(zone: &ZoneRecord, request: &Request, effect: &mut Effect) -> Result<(), Refused> {
     let Some((id, fingerprint)) = &request.repeat else { return Ok(()) };
     let key = keys::answer(zone.id, id);
-    let done = DoneRecord {
+    let response = DoneRecord {
         serial: zone.serial,
         at_unix_ms: request.author.at_unix_ms,
         fingerprint: *fingerprint,
-        record_sets: wanted_sets(request),
+        record_sets: desired_sets(request),
     };
     effect.compares.push(compare(key.clone(), Version(0)));
-    effect.writes.push(put(key, &done)?);
+    effect.writes.push(put(key, &response)?);
     Ok(())
 }
 
@@ -409,7 +413,7 @@ pub fn soa_set(zone: &ZoneRecord) -> RecordSetRecord {
     }
 }
 
-/// The rules over all record sets of one owner, as it will be after the request.
+/// Checks the record sets that each touched owner will have after the request.
 fn check_owners(basis: &Basis, request: &Request) -> Result<(), Refused> {
     let owners: BTreeSet<&[u8]> = request.changes.iter().map(|change| change.owner.as_slice()).collect();
     for owner in owners {
@@ -420,7 +424,7 @@ fn check_owners(basis: &Basis, request: &Request) -> Result<(), Refused> {
             return Err(Refused::NoNameServers { zone: basis.zone.name.clone() });
         }
         if is_apex && let Some(cname) = sets.values().find(|set| set.rtype == "CNAME") {
-            return Err(not_alone(cname, "SOA"));
+            return Err(cname_conflict(cname, "SOA"));
         }
     }
     Ok(())
@@ -446,11 +450,11 @@ fn owner_after<'a>(
     sets
 }
 
-/// The rules over the record sets of one owner: a CNAME is alone (but for DNSSEC's own types), a CNAME or DNAME
-/// is one record, and no owner has sets without bound.
+/// Checks that the record sets of one owner can coexist.
 ///
 /// # Errors
-/// The first rule that is broken.
+/// If there are more than [`OWNER_SETS_MAX`] sets, a CNAME or DNAME set has several records, or a CNAME
+/// coexists with a type other than RRSIG and NSEC.
 pub fn check_owner(sets: &[&RecordSetRecord]) -> Result<(), Refused> {
     if sets.len() > OWNER_SETS_MAX {
         let name = sets.first().map(|set| set.name.clone()).unwrap_or_default();
@@ -458,16 +462,17 @@ pub fn check_owner(sets: &[&RecordSetRecord]) -> Result<(), Refused> {
     }
     for set in sets {
         if matches!(set.rtype.as_str(), "CNAME" | "DNAME") && set.data.len() > 1 {
-            let (name, rtype) = (set.name.clone(), set.rtype.clone());
+            let name = set.name.clone();
+            let rtype = set.rtype.clone();
             return Err(Refused::NotSingle { name, rtype, found: set.data.len() });
         }
     }
     let Some(cname) = sets.iter().find(|set| set.rtype == "CNAME") else { return Ok(()) };
     let other = sets.iter().find(|set| !matches!(set.rtype.as_str(), "CNAME" | "RRSIG" | "NSEC"));
-    other.map_or(Ok(()), |other| Err(not_alone(cname, &other.rtype)))
+    other.map_or(Ok(()), |other| Err(cname_conflict(cname, &other.rtype)))
 }
 
-fn not_alone(set: &RecordSetRecord, other: &str) -> Refused {
+fn cname_conflict(set: &RecordSetRecord, other: &str) -> Refused {
     Refused::NotAlone { name: set.name.clone(), alone: set.rtype.clone(), other: other.to_owned() }
 }
 

@@ -1,4 +1,5 @@
-//! The primary server role: authenticates a message by TSIG and dispatches it to transfers, updates or the query path.
+//! The primary server role: authenticates a message by TSIG and dispatches it to transfers, updates or the
+//! query path.
 //!
 //! Keys belong to one zone, and nothing is transferred or updated without one.
 
@@ -27,11 +28,12 @@ use crate::{
     serving_status::ServingStatus,
 };
 
-/// Outgoing transfers at a time; more wait.
+/// Maximum number of concurrent outgoing transfers. Further ones wait.
 const TRANSFERS_MAX: usize = 16;
-/// Updates in progress; more get SERVFAIL, so that a slow store does not block other signed messages.
+/// Maximum number of concurrent updates. Further ones get SERVFAIL, so that a slow store does not block other
+/// signed messages.
 const UPDATES_MAX: usize = 128;
-/// One project's part of the transfers and of the updates; more get SERVFAIL.
+/// One project's share of the concurrent transfers and updates. Further ones get SERVFAIL.
 const PROJECT_TRANSFERS_MAX: usize = TRANSFERS_MAX / 4;
 const PROJECT_UPDATES_MAX: usize = UPDATES_MAX / 4;
 
@@ -52,11 +54,11 @@ pub(crate) struct Primary {
     project_updates: Budget,
 }
 
-fn single(message: &Message) -> Responses {
+fn single_response(message: &Message) -> Responses {
     Box::new(iter::once(message.encode()))
 }
 
-/// Takes a place in the budget of a zone's project. The operator's zones need none.
+/// Acquires a permit from the budget of the zone's project. The operator's zones need none.
 fn project_permit(
     budget: &Budget,
     zone: &ServedZone,
@@ -69,7 +71,8 @@ fn project_permit(
 
 impl Primary {
     pub(crate) fn new(responder: Responder, secrets: Secrets, editor: Editor) -> Primary {
-        let [transfers, updates] = [TRANSFERS_MAX, UPDATES_MAX].map(Semaphore::new).map(Arc::new);
+        let transfers = Arc::new(Semaphore::new(TRANSFERS_MAX));
+        let updates = Arc::new(Semaphore::new(UPDATES_MAX));
         Primary {
             responder,
             directory: Directory::default(),
@@ -87,17 +90,19 @@ impl Primary {
     pub(crate) async fn respond(&self, wire: &[u8], client: IpAddr, transport: Transport) -> Responses {
         let parsed = Message::parse(wire).and_then(|request| Some((request.question.clone()?, request)));
         let Some((question, request)) = parsed else {
-            return single(&Message::parse_header(wire).unwrap_or_default().response(Rcode::FormErr));
+            return single_response(
+                &Message::parse_header(wire).unwrap_or_default().response(Rcode::FormErr),
+            );
         };
         let Some(key_name) = tsig::key_name(&request) else {
-            return single(&request.response(Rcode::Refused));
+            return single_response(&request.response(Rcode::Refused));
         };
-        let found = self.find_key(&question.owner, key_name);
-        let secret = match found.as_ref().map(|(_, key)| self.secrets.open_tsig(key)).transpose() {
+        let zone_and_key = self.find_key(&question.owner, key_name);
+        let secret = match zone_and_key.as_ref().map(|(_, key)| self.secrets.open_tsig(key)).transpose() {
             Ok(secret) => secret,
             Err(error) => {
                 tracing::warn!(key = %key_name, error = %chain(&error), "could not use a TSIG key");
-                return single(&request.response(Rcode::ServFail));
+                return single_response(&request.response(Rcode::ServFail));
             }
         };
         let mut session = match Session::accept(secret, wire, &request, clock::unix_s()) {
@@ -107,21 +112,21 @@ impl Primary {
                 return Box::new(iter::once(response));
             }
         };
-        let found = found.filter(|(zone, _)| {
+        let zone_and_key = zone_and_key.filter(|(zone, _)| {
             question.owner == *zone.current.zone.name() && question.class == rtype::CLASS_IN
         });
-        let responses = match (request.opcode(), question.rtype, found) {
+        let responses = match (request.opcode(), question.rtype, zone_and_key) {
             (opcode::UPDATE, rtype::SOA, Some((zone, key))) => {
-                single(&request.response(self.update(&zone, &key, &request, client).await))
+                single_response(&request.response(self.update(&zone, &key, &request, client).await))
             }
-            (opcode::UPDATE, _, Some(_)) => single(&request.response(Rcode::FormErr)),
+            (opcode::UPDATE, _, Some(_)) => single_response(&request.response(Rcode::FormErr)),
             (_, rtype::AXFR | rtype::IXFR, Some((zone, key))) if key.transfer => self
                 .transfer(&zone, &request, client, transport)
                 .await
-                .unwrap_or_else(|rcode| single(&request.response(rcode))),
-            (_, rtype::AXFR | rtype::IXFR, Some(_)) => single(&request.response(Rcode::Refused)),
+                .unwrap_or_else(|rcode| single_response(&request.response(rcode))),
+            (_, rtype::AXFR | rtype::IXFR, Some(_)) => single_response(&request.response(Rcode::Refused)),
             (opcode::UPDATE, ..) | (_, rtype::AXFR | rtype::IXFR, _) => {
-                single(&request.response(Rcode::NotAuth))
+                single_response(&request.response(Rcode::NotAuth))
             }
             _ => self.query(&request, client, transport, session.overhead()),
         };
@@ -150,7 +155,7 @@ impl Primary {
         let mut reply = vec![0; usize::from(size).saturating_sub(reserved)];
         let Some(length) = self.responder.answer(&request.encode(), client, transport, &mut reply).length()
         else {
-            return single(&request.response(Rcode::NoError).truncated());
+            return single_response(&request.response(Rcode::NoError).truncated());
         };
         reply.truncate(length);
         Box::new(iter::once(reply))

@@ -1,4 +1,5 @@
-//! One lock per project, taken before a shared queue, so that a project holds at most one place in that queue.
+//! Per-project locks, taken before waiting for a shared resource, so that each project has at most one waiter
+//! in that resource's queue.
 
 use std::{
     collections::HashMap,
@@ -11,7 +12,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 pub(crate) struct ProjectLocks(Arc<Mutex<HashMap<String, Arc<AsyncMutex<()>>>>>);
 
 impl ProjectLocks {
-    /// Without a project, there is nothing to wait for.
+    /// Locks `project`. Returns `None` immediately if there is no project.
     pub(crate) async fn lock(&self, project: Option<&str>) -> Option<OwnedMutexGuard<()>> {
         Some(self.entry(project?).lock_owned().await)
     }

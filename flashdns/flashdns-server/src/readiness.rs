@@ -1,8 +1,8 @@
-//! Says on `/readyz` how the served zones stand to the metadata store.
+//! Reports the freshness of the served zones on `/readyz`.
 //!
-//! Ready means: what is answered is known to be, or to have been until a moment ago, what the store says, and changes
-//! can be made. A process that has not reached the store yet, or not for too long, is not ready, and answers queries
-//! all the same: old answers are better than none, but who chooses between nodes should know.
+//! The process is ready if its zones matched the metadata store recently and changes can be made. It is not
+//! ready if it has never reached the store, or not for too long. It still answers queries then, because stale
+//! answers are better than none, but a load balancer can prefer other nodes.
 
 use std::time::Duration;
 
@@ -11,30 +11,30 @@ use tokio_util::sync::CancellationToken;
 
 use crate::serving_status::{Freshness, ServingStatus};
 
-/// Between two looks when nothing changes.
-const PERIOD: Duration = Duration::from_millis(500);
+/// How often readiness is evaluated if no revision arrives.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Reports until `shutdown`.
+/// Keeps `condition` up to date until `shutdown`.
 pub(crate) async fn report(
-    served: ServingStatus,
+    status: ServingStatus,
     condition: Condition,
     stale_max: Duration,
     shutdown: CancellationToken,
 ) {
     let mut was_ready = false;
     loop {
-        match judge(&served.freshness(), stale_max) {
-            Verdict::Fresh if !was_ready && served.awaits_first_signing() => {
+        match classify(&status.freshness(), stale_max) {
+            Staleness::Fresh if !was_ready && status.awaits_first_signing() => {
                 condition.not_ready("signing zones")
             }
-            Verdict::Fresh => {
+            Staleness::Fresh => {
                 was_ready = true;
                 condition.ok();
             }
-            Verdict::Old(note) => condition.ok_with(note),
-            Verdict::TooOld(why) => condition.not_ready(why),
+            Staleness::Stale(note) => condition.ok_with(note),
+            Staleness::TooStale(reason) => condition.not_ready(reason),
         }
-        let changed = async { drop(tokio::time::timeout(PERIOD, served.changed()).await) };
+        let changed = async { drop(tokio::time::timeout(POLL_INTERVAL, status.changed()).await) };
         if shutdown.run_until_cancelled(changed).await.is_none() {
             return;
         }
@@ -42,23 +42,23 @@ pub(crate) async fn report(
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum Staleness {
     Fresh,
-    Old(String),
-    TooOld(String),
+    Stale(String),
+    TooStale(String),
 }
 
-fn judge(freshness: &Freshness, stale_max: Duration) -> Verdict {
-    let because = freshness.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    let Some(stale) = freshness.stale else {
-        return Verdict::TooOld(format!("no zones yet, the metadata store is unreachable{because}"));
+fn classify(freshness: &Freshness, stale_max: Duration) -> Staleness {
+    let cause = freshness.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    let Some(age) = freshness.age else {
+        return Staleness::TooStale(format!("no zones yet, the metadata store is unreachable{cause}"));
     };
-    let age =
-        format!("zones are as of {} s ago, the metadata store is unreachable{because}", stale.as_secs());
+    let message =
+        format!("zones are as of {} s ago, the metadata store is unreachable{cause}", age.as_secs());
     match &freshness.error {
-        _ if stale > stale_max || !freshness.reached => Verdict::TooOld(age),
-        Some(_) => Verdict::Old(age),
-        None => Verdict::Fresh,
+        _ if age > stale_max || !freshness.reached => Staleness::TooStale(message),
+        Some(_) => Staleness::Stale(message),
+        None => Staleness::Fresh,
     }
 }
 
@@ -68,28 +68,31 @@ mod tests {
 
     const MAX: Duration = Duration::from_secs(30);
 
-    fn judged(stale_s: Option<u64>, error: Option<&str>) -> Verdict {
-        let (stale, error) = (stale_s.map(Duration::from_secs), error.map(str::to_owned));
-        judge(&Freshness { stale, reached: true, error }, MAX)
+    fn classify_age(stale_s: Option<u64>, error: Option<&str>) -> Staleness {
+        let age = stale_s.map(Duration::from_secs);
+        let error = error.map(str::to_owned);
+        classify(&Freshness { age, reached: true, error }, MAX)
     }
 
     #[test]
-    fn process_is_ready_while_its_zones_are_young_enough() {
-        assert_eq!(judged(Some(3), None), Verdict::Fresh);
-        assert!(matches!(judged(Some(3), Some("no route")), Verdict::Old(_)));
-        assert!(matches!(judged(Some(31), None), Verdict::TooOld(_)));
-        assert!(matches!(judged(None, None), Verdict::TooOld(_)));
+    fn ready_until_stale_max() {
+        assert_eq!(classify_age(Some(3), None), Staleness::Fresh);
+        assert!(matches!(classify_age(Some(3), Some("no route")), Staleness::Stale(_)));
+        assert!(matches!(classify_age(Some(31), None), Staleness::TooStale(_)));
+        assert!(matches!(classify_age(None, None), Staleness::TooStale(_)));
     }
 
     #[test]
-    fn process_that_has_not_reached_the_store_is_not_ready_however_young_its_checkpoint_is() {
-        let freshness = Freshness { stale: Some(Duration::ZERO), reached: false, error: None };
-        assert!(matches!(judge(&freshness, MAX), Verdict::TooOld(_)));
+    fn not_ready_before_store_is_reached() {
+        let freshness = Freshness { age: Some(Duration::ZERO), reached: false, error: None };
+        assert!(matches!(classify(&freshness, MAX), Staleness::TooStale(_)));
     }
 
     #[test]
-    fn reason_says_how_old_the_zones_are_and_why() {
-        let Verdict::TooOld(why) = judged(Some(61), Some("no route")) else { panic!("61 s are too old") };
-        assert_eq!(why, "zones are as of 61 s ago, the metadata store is unreachable: no route");
+    fn reason_includes_age_and_cause() {
+        let Staleness::TooStale(reason) = classify_age(Some(61), Some("no route")) else {
+            panic!("61 s are too old")
+        };
+        assert_eq!(reason, "zones are as of 61 s ago, the metadata store is unreachable: no route");
     }
 }

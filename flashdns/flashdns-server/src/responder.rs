@@ -1,7 +1,7 @@
 //! The responder: answers queries from the current catalog, with cookies and rate limiting.
 //!
-//! The publisher swaps the catalog atomically. A worker loads one [`Snapshot`] per batch, so an answer never mixes two
-//! revisions.
+//! The publisher swaps the catalog atomically. A worker loads one [`Snapshot`] per batch, so an answer never
+//! mixes two revisions.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -24,7 +24,7 @@ struct Shared {
     exempt: Vec<IpNet>,
 }
 
-/// One catalog and one reading of the clock.
+/// A catalog and a timestamp, shared by all queries of a batch.
 pub(crate) struct Snapshot<'a> {
     pub(crate) catalog: Guard<Arc<Catalog>>,
     responder: &'a Responder,
@@ -32,7 +32,7 @@ pub(crate) struct Snapshot<'a> {
 }
 
 impl Responder {
-    /// Starts without zones.
+    /// Creates a responder with an empty catalog.
     pub(crate) fn new(config: &DnsConfig, cookies: CookieSecret) -> Responder {
         let identity = config.identity().map(Arc::new);
         let catalog = ArcSwap::from_pointee(Catalog::default().with_identity(identity.clone()));

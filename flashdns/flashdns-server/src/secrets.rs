@@ -1,4 +1,5 @@
-//! Seals and opens TSIG secrets and DNSSEC private keys, so that the store, backups and checkpoints hold only ciphertext.
+//! Seals and opens TSIG secrets and DNSSEC private keys, so that the store, backups and checkpoints hold only
+//! ciphertext.
 
 use std::{path::Path, sync::Arc};
 
@@ -25,7 +26,8 @@ pub(crate) struct Secrets(Option<Arc<SealingKeys>>);
 
 impl Secrets {
     pub(crate) fn read(file: Option<&Path>) -> Result<Secrets, ConfigError> {
-        Ok(Secrets(file.map(|file| SealingKeys::read("sealing_keys_file", file)).transpose()?.map(Arc::new)))
+        let keys = file.map(|file| SealingKeys::read("sealing_keys_file", file)).transpose()?;
+        Ok(Secrets(keys.map(Arc::new)))
     }
 
     fn keys(&self) -> Result<&SealingKeys, SecretError> {
@@ -37,7 +39,8 @@ impl Secrets {
     }
 
     pub(crate) fn open(&self, key: Id, sealed: &str) -> Result<Vec<u8>, SecretError> {
-        STANDARD.decode(self.keys()?.open(&purpose(key), sealed)?.expose()).or(Err(SecretError::Malformed))
+        let encoded = self.keys()?.open(&purpose(key), sealed)?;
+        STANDARD.decode(encoded.expose()).or(Err(SecretError::Malformed))
     }
 
     pub(crate) fn open_tsig(&self, key: &TsigKey) -> Result<tsig::Key, SecretError> {
@@ -46,7 +49,8 @@ impl Secrets {
         tsig::Key::new(name, &key.algorithm, &secret).ok_or(SecretError::Malformed)
     }
 
-    /// The same on all nodes that share sealing keys, and otherwise random.
+    /// Derives the cookie secret from the sealing keys, so that all nodes share it. Without sealing keys it
+    /// is random.
     pub(crate) fn cookie_secret(&self) -> CookieSecret {
         let derived = self.0.as_ref().and_then(|keys| {
             let mut bytes = [0; 32];

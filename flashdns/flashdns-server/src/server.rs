@@ -1,7 +1,8 @@
-//! The server process: what is bound, what is started, and in which order.
+//! Server startup.
 //!
-//! DNS comes first and needs nobody: the sockets are bound, the last checkpoint is served, and only then is the
-//! metadata store looked for, beside everything else. So a restart answers at once, with or without a database.
+//! DNS starts first and has no dependencies: the server binds its sockets and serves the last checkpoint, and
+//! then connects to the metadata store in the background. A restarted server therefore answers at once, even
+//! if the store is down.
 
 use std::{
     sync::{
@@ -21,10 +22,10 @@ use flashdns_proto::{
 };
 use metadata_store::{ConfigIssue, StoreGuard};
 use photon_projects::Projects;
-use photon_registry::About;
+use photon_registry::ServiceInfo;
 use photon_runtime::{
     BoxError, ConfigError, Context, GrpcServer, Service, StartError, Started, Tls,
-    config::{check_address, check_folder},
+    config::{check_address, check_writable_dir},
     errors::chain,
     feature_level::PROJECT_ISOLATION,
 };
@@ -35,7 +36,7 @@ use crate::{
     checkpoint::CheckpointStore,
     config::{Config, DnsConfig},
     conflicts::ConflictMonitor,
-    counters::Scoreboard,
+    counters::CounterRegistry,
     dnssec::reconciler::KeyReconciler,
     editor::Editor,
     informer::{Informer, publisher::Publisher},
@@ -49,7 +50,7 @@ use crate::{
     sweep, tcp, udp,
 };
 
-/// A large zone takes as long to be read as its reader takes, and to be written as its size wants.
+/// Streaming RPCs. Their duration depends on the zone's size and the client's speed.
 const STREAMS: &[&str] = &[
     "/photon.flashdns.v1.Zones/ExportZone",
     "/photon.flashdns.v1.Zones/ImportZoneFile",
@@ -68,16 +69,16 @@ impl Service for FlashDns {
         config.dns.validate()?;
         config.registry.check()?;
         config.registry.check_reached_at(config.server.listen)?;
-        config.metadata.validate().map_err(of_metadata)
+        config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         config.dns.listen.iter().try_for_each(|address| check_address("dns.listen", *address))?;
-        check_folder("data_dir", &config.data_dir)?;
-        if let Some(folder) = &config.metadata.data_dir {
-            check_folder("metadata.data_dir", folder)?;
+        check_writable_dir("data_dir", &config.data_dir)?;
+        if let Some(dir) = &config.metadata.data_dir {
+            check_writable_dir("metadata.data_dir", dir)?;
         }
-        config.metadata.examine().map_err(of_metadata)?;
+        config.metadata.examine().map_err(metadata_config_error)?;
         Secrets::read(config.sealing_keys_file.as_deref())?;
         Ok(Vec::new())
     }
@@ -93,13 +94,13 @@ impl Service for FlashDns {
         let primary = Primary::new(responder.clone(), secrets.clone(), editor);
         let status = &primary.status;
         let publisher = Publisher::new(responder, primary.directory.clone(), status.clone(), secrets);
-        let every = Duration::from_secs(config.dns.checkpoint_interval_s);
+        let checkpoint_interval = Duration::from_secs(config.dns.checkpoint_interval_s);
         let mut informer =
-            Informer::new(store.clone(), publisher, status.clone(), checkpoints.clone(), every);
+            Informer::new(store.clone(), publisher, status.clone(), checkpoints.clone(), checkpoint_interval);
         restore(&mut informer, &checkpoints);
         serve_dns(listeners, &primary, &config.dns, &context)?;
         context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(status.clone())));
-        follow(informer, status, &config.dns, &context);
+        start_informer(informer, status, &config.dns, &context);
         let api = Api::new(
             primary.clone(),
             Notifier::default(),
@@ -112,24 +113,29 @@ impl Service for FlashDns {
             "name conflicts",
             monitor.run(context.health.notice("names"), context.tasks.shutdown()),
         );
-        let has_zones = move || matches!(checkpoints.load(), Ok(Some(saved)) if !saved.zones.is_empty());
+        let has_zones =
+            move || matches!(checkpoints.load(), Ok(Some(checkpoint)) if !checkpoint.zones.is_empty());
         let guard = StoreGuard::new(config.metadata, NAMESPACE, &config.data_dir)
             .with_local_data(has_zones)
             .with_registry(&config.registry.endpoints);
         photon_projects::attach_guarded(guard, backends::open, store, &context);
-        photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
+        photon_registry::announce(
+            &config.registry,
+            ServiceInfo::control_api(Self::NAME, &context),
+            &context,
+        )?;
         Ok(Started::new(grpc(api, config.server.message_size_max())).tokens(Arc::new(projects)))
     }
 }
 
-fn of_metadata(issue: ConfigIssue) -> ConfigError {
+fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
     ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
-/// Serves the last checkpoint. One that cannot be used is as good as none: the store has everything.
-fn restore(feed: &mut Informer, checkpoints: &CheckpointStore) {
+/// Serves the last checkpoint. An unusable one is ignored, since the store has all the data.
+fn restore(informer: &mut Informer, checkpoints: &CheckpointStore) {
     match checkpoints.load() {
-        Ok(Some(checkpoint)) => feed.restore(checkpoint),
+        Ok(Some(checkpoint)) => informer.restore(checkpoint),
         Ok(None) => (),
         Err(error) => tracing::warn!(error = %chain(&error), "ignoring the checkpoint"),
     }
@@ -142,40 +148,42 @@ fn serve_dns(
     config: &DnsConfig,
     context: &Context,
 ) -> Result<(), StartError> {
-    let Listeners { tcp, udp, plan } = listeners;
-    tracing::info!(addresses = ?plan.addresses, workers = plan.workers, "serving DNS");
-    let scoreboard = Scoreboard::default();
+    let Listeners { tcp, udp, udp_config } = listeners;
+    tracing::info!(addresses = ?udp_config.addresses, workers = udp_config.workers, "serving DNS");
+    let counters = CounterRegistry::default();
     let stop = Arc::new(AtomicBool::new(false));
     let (deferred, task) =
-        udp::deferred::Queue::new(primary.clone(), plan.payload_max, scoreboard.worker("udp"));
+        udp::deferred::Queue::new(primary.clone(), udp_config.payload_max, counters.register_worker("udp"));
     context.tasks.spawn("dns udp deferred", task);
-    let workers = udp::start(&plan, udp, &primary.responder, &deferred, &stop, || scoreboard.worker("udp"))?;
-    context.tasks.spawn_critical("dns udp", join(workers, stop, context.tasks.shutdown()));
-    let server = tcp::Server::new(primary.clone(), config.tcp_limits(), scoreboard.worker("tcp"));
+    let workers = udp::start(&udp_config, udp, &primary.responder, &deferred, &stop, || {
+        counters.register_worker("udp")
+    })?;
+    context.tasks.spawn_critical("dns udp", join_workers(workers, stop, context.tasks.shutdown()));
+    let server = tcp::Server::new(primary.clone(), config.tcp_limits(), counters.register_worker("tcp"));
     for listener in tcp {
         let listener = tokio::net::TcpListener::from_std(listener)?;
         context.tasks.spawn_critical("dns tcp", server.clone().run(listener, context.tasks.shutdown()));
     }
-    context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(scoreboard)));
+    context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(counters)));
     Ok(())
 }
 
-/// Waits for the workers, and tells them when to end.
-async fn join(
+/// Waits for the UDP workers to exit, and stops them on `shutdown`.
+async fn join_workers(
     workers: udp::Workers,
     stop: Arc<AtomicBool>,
     shutdown: CancellationToken,
 ) -> Result<(), BoxError> {
     let stop = StopOnDrop(stop);
-    let mut ended = tokio::task::spawn_blocking(move || workers.join());
+    let mut join_task = tokio::task::spawn_blocking(move || workers.join());
     tokio::select! {
-        ended = &mut ended => return Ok(ended??),
+        result = &mut join_task => return Ok(result??),
         () = shutdown.cancelled() => drop(stop),
     }
-    Ok(ended.await??)
+    Ok(join_task.await??)
 }
 
-/// Threads know nothing of a task that is dropped, and would outlive the process's runtime.
+/// Stops the worker threads when their task is dropped. They would otherwise outlive the runtime.
 struct StopOnDrop(Arc<AtomicBool>);
 
 impl Drop for StopOnDrop {
@@ -184,17 +192,18 @@ impl Drop for StopOnDrop {
     }
 }
 
-/// Keeps what is served as the store says, and `/readyz` as it is.
-fn follow(feed: Informer, served: &ServingStatus, config: &DnsConfig, context: &Context) {
-    context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
+/// Starts the informer and the readiness reporter.
+fn start_informer(informer: Informer, status: &ServingStatus, config: &DnsConfig, context: &Context) {
+    context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
     let condition = context.health.condition("zones");
-    let report = readiness::report(served.clone(), condition, config.stale_max(), context.tasks.shutdown());
+    let report = readiness::report(status.clone(), condition, config.stale_max(), context.tasks.shutdown());
     context.tasks.spawn_critical("readiness", report);
 }
 
 /// Starts garbage collection, NOTIFY and key rollover.
 fn start_reconcilers(primary: &Primary, api: &Api, config: &DnsConfig, context: &Context) {
-    let (tasks, Primary { editor, directory, secrets, .. }) = (&context.tasks, primary.clone());
+    let tasks = &context.tasks;
+    let Primary { editor, directory, secrets, .. } = primary.clone();
     tasks.spawn_critical(
         "sweep",
         sweep::run(editor.store().clone(), Arc::clone(&api.sweep), tasks.shutdown()),

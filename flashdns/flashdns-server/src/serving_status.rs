@@ -1,6 +1,8 @@
-//! The data plane's current status, for zone conditions, readiness, metrics and changes that wait to be served.
+//! The data plane's current status, for zone conditions, readiness, metrics and changes that wait to be
+//! served.
 //!
-//! The feed writes it after it has published a catalog, never before: what is told here can be dug.
+//! The informer updates it only after publishing a catalog, so every reported version is already visible to
+//! queries.
 
 use std::{
     collections::HashMap,
@@ -21,7 +23,7 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::editor::ZoneName;
 
-/// How the served zones stand to the metadata store.
+/// A shared handle to the data plane's status.
 #[derive(Debug, Clone)]
 pub(crate) struct ServingStatus(Arc<Inner>);
 
@@ -33,18 +35,18 @@ struct Inner {
     saved: AtomicU64,
 }
 
-/// What is served of one zone.
+/// The serving status of one zone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ZoneStatus {
-    /// Serial that is answered.
+    /// The served serial.
     pub(crate) serial: u32,
-    /// Version of the zone's record that is answered.
+    /// The version of the served zone record.
     pub(crate) version: Version,
-    /// What could not be served, and why.
+    /// The reason why the zone, or part of it, cannot be served.
     pub(crate) problem: Option<String>,
     /// Name servers inside the zone that have no address there.
     pub(crate) lame: Vec<String>,
-    /// Nothing is answered until the signer has finished.
+    /// Whether the zone is not served yet because its first signing is unfinished.
     pub(crate) awaits_first_signing: bool,
     /// When the served signatures expire, in Unix seconds.
     pub(crate) signatures_expire_s: Option<u64>,
@@ -52,29 +54,29 @@ pub(crate) struct ZoneStatus {
 
 #[derive(Debug)]
 struct Contact {
-    /// When the served zones were last known to be those of the store; for zones from a checkpoint, when it was
-    /// written. `None`: nothing is served.
-    fresh: Option<Instant>,
-    /// Whether this process has heard of the store at all.
+    /// When the served zones last matched the store, or when their checkpoint was written. `None` if nothing
+    /// is served yet.
+    synced_at: Option<Instant>,
+    /// Whether this process has ever reached the store.
     reached: bool,
-    /// Why the store cannot be followed.
+    /// The error that interrupted the watch on the store.
     error: Option<String>,
 }
 
 /// How fresh the served zones are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Freshness {
-    /// Time since they were known to be the store's; `None`: never.
-    pub(crate) stale: Option<Duration>,
-    /// Whether this process has heard of the store; before that, it serves a checkpoint at best.
+    /// Time since the zones last matched the store, or `None` if they never did.
+    pub(crate) age: Option<Duration>,
+    /// Whether this process has ever reached the store. Until then it serves at most a checkpoint.
     pub(crate) reached: bool,
-    /// Why they are not renewed.
+    /// The error that prevents updates.
     pub(crate) error: Option<String>,
 }
 
 impl ServingStatus {
     pub(crate) fn new() -> ServingStatus {
-        let contact = Contact { fresh: None, reached: false, error: None };
+        let contact = Contact { synced_at: None, reached: false, error: None };
         ServingStatus(Arc::new(Inner {
             applied: watch::Sender::new(Version(0)),
             zones: Mutex::default(),
@@ -83,13 +85,14 @@ impl ServingStatus {
         }))
     }
 
-    /// Waits until a zone is served at `version`, or is deleted, at most for `limit`; returns whether it is.
+    /// Waits up to `limit` until the zone is served at `version` or deleted. Returns false on timeout.
     pub(crate) async fn wait_for(&self, zone: &ZoneName, version: Version, limit: Duration) -> bool {
-        let (mut applied, key) = (self.0.applied.subscribe(), zone.key());
-        let reached = applied.wait_for(|applied| {
+        let mut applied = self.0.applied.subscribe();
+        let key = zone.key();
+        let wait = applied.wait_for(|applied| {
             applied.0 >= version.0 && self.zone(&key).is_none_or(|zone| zone.version.0 >= version.0)
         });
-        matches!(timeout(limit, reached).await, Ok(Ok(_)))
+        matches!(timeout(limit, wait).await, Ok(Ok(_)))
     }
 
     /// The status of one zone by its key.
@@ -97,10 +100,10 @@ impl ServingStatus {
         lock(&self.0.zones).get(key).cloned()
     }
 
-    /// Notes what is served of zones: `None` is not any more.
-    pub(crate) fn note_zones(&self, changed: impl IntoIterator<Item = (String, Option<ZoneStatus>)>) {
+    /// Updates the status of zones. `None` removes a zone.
+    pub(crate) fn update_zones(&self, updates: impl IntoIterator<Item = (String, Option<ZoneStatus>)>) {
         let mut zones = lock(&self.0.zones);
-        for (key, status) in changed {
+        for (key, status) in updates {
             match status {
                 Some(status) => zones.insert(key, status),
                 None => zones.remove(&key),
@@ -116,28 +119,28 @@ impl ServingStatus {
         lock(&self.0.zones).values().any(|zone| zone.awaits_first_signing)
     }
 
-    /// Notes that everything up to `version` is served, and that the store was heard of now.
-    pub(crate) fn note_applied(&self, version: Version) {
-        self.note_contact();
+    /// Records contact with the store, and that all revisions up to `version` are applied.
+    pub(crate) fn record_applied(&self, version: Version) {
+        self.record_contact();
         self.0.applied.send_if_modified(|applied| {
-            let newer = version.0 > applied.0;
+            let is_newer = version.0 > applied.0;
             *applied = Version(version.0.max(applied.0));
-            newer
+            is_newer
         });
     }
 
-    /// Notes that what is served was listed anew and is of `version`, whatever was served before.
-    pub(crate) fn note_loaded(&self, version: Version) {
-        self.note_contact();
+    /// Records a full listing at `version`, which may be lower than the previous revision.
+    pub(crate) fn record_loaded(&self, version: Version) {
+        self.record_contact();
         self.0.applied.send_replace(version);
     }
 
-    /// Notes that everything up to `version` is saved for a restart.
-    pub(crate) fn note_saved(&self, version: Version) {
+    /// Records that a checkpoint at `version` was saved.
+    pub(crate) fn record_saved(&self, version: Version) {
         self.0.saved.store(version.0, Ordering::Relaxed);
     }
 
-    /// The revision that a restart would serve at first; 0: none.
+    /// The revision of the last checkpoint, or 0 if there is none.
     pub(crate) fn saved(&self) -> Version {
         Version(self.0.saved.load(Ordering::Relaxed))
     }
@@ -149,31 +152,33 @@ impl ServingStatus {
         drop(applied.changed().await);
     }
 
-    /// Notes that the store was heard of.
-    fn note_contact(&self) {
-        *lock(&self.0.contact) = Contact { fresh: Some(Instant::now()), reached: true, error: None };
+    fn record_contact(&self) {
+        *lock(&self.0.contact) = Contact { synced_at: Some(Instant::now()), reached: true, error: None };
     }
 
-    /// Notes that zones of this age are served from a checkpoint.
-    pub(crate) fn note_checkpoint(&self, version: Version, age: Duration) {
-        self.note_saved(version);
+    /// Records that the zones are served from a checkpoint of the given age.
+    pub(crate) fn record_checkpoint(&self, version: Version, age: Duration) {
+        self.record_saved(version);
         self.0.applied.send_replace(version);
-        lock(&self.0.contact).fresh = Instant::now().checked_sub(age);
+        lock(&self.0.contact).synced_at = Instant::now().checked_sub(age);
     }
 
-    /// Notes why the store cannot be followed.
-    pub(crate) fn note_error(&self, error: String) {
+    /// Records the error that interrupted the watch on the store.
+    pub(crate) fn record_error(&self, error: String) {
         lock(&self.0.contact).error = Some(error);
     }
 
     /// How fresh the served zones are.
     pub(crate) fn freshness(&self) -> Freshness {
         let contact = lock(&self.0.contact);
-        let Contact { fresh, reached, error } = &*contact;
-        Freshness { stale: fresh.map(|fresh| fresh.elapsed()), reached: *reached, error: error.clone() }
+        let Contact { synced_at, reached, error } = &*contact;
+        Freshness {
+            age: synced_at.map(|synced_at| synced_at.elapsed()),
+            reached: *reached,
+            error: error.clone(),
+        }
     }
 
-    /// Zones that are served.
     pub(crate) fn zone_count(&self) -> usize {
         lock(&self.0.zones).len()
     }
@@ -191,18 +196,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Collector for ServingStatus {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
-        let stale_s = self.freshness().stale.map(|stale| stale.as_secs_f64());
+        let stale_s = self.freshness().age.map(|age| age.as_secs_f64());
         let mut gauge = |name: &str, help: &str, value: f64| {
             ConstGauge::new(value).encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)
         };
-        gauge("flashdns_zones", "Zones that are served", count(self.zone_count() as u64))?;
-        gauge("flashdns_served_revision", "Revision of the store that is served", count(self.applied().0))?;
-        gauge("flashdns_saved_revision", "Revision of the last checkpoint", count(self.saved().0))?;
+        gauge("flashdns_zones", "Number of served zones", gauge_value(self.zone_count() as u64))?;
+        gauge(
+            "flashdns_served_revision",
+            "Metadata store revision that the served zones reflect",
+            gauge_value(self.applied().0),
+        )?;
+        gauge("flashdns_saved_revision", "Revision of the last checkpoint", gauge_value(self.saved().0))?;
         let expiry_s = lock(&self.0.zones).values().filter_map(|zone| zone.signatures_expire_s).min();
         gauge(
             "flashdns_signature_expiry_timestamp_seconds",
             "When the first served DNSSEC signature expires; 0 without signed zones",
-            count(expiry_s.unwrap_or(0)),
+            gauge_value(expiry_s.unwrap_or(0)),
         )?;
         match stale_s {
             Some(stale_s) => gauge(
@@ -215,8 +224,8 @@ impl Collector for ServingStatus {
     }
 }
 
-/// As Prometheus has it; exact up to 2^53.
+/// Converts a count to a gauge value, exactly up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "revisions and counts beyond 2^53 are out of reach")]
-fn count(value: u64) -> f64 {
+fn gauge_value(value: u64) -> f64 {
     value as f64
 }

@@ -1,9 +1,9 @@
-//! Collects rows that belong to nothing: of deleted zones, of generations that an import replaced, of imports
-//! that died, and answers kept for repeats that nobody asked for within a day.
+//! The garbage collector. It deletes the rows of deleted zones, replaced generations and abandoned imports,
+//! and stored idempotency responses that are older than a day.
 //!
-//! It deletes only what a trash note names, and only after it has taken the note for itself (so that an import
-//! that is late cannot claim rows that are going). It does one pass when woken and on a timer; a pass that fails
-//! is repeated by the next, since every step of it may be done twice.
+//! Rows are deleted only if a trash record lists them, and only after that record is marked as doomed, so
+//! that a late import cannot claim them. A pass runs on demand and on a timer. Every step is idempotent, so
+//! the next pass finishes a failed one.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     clock,
-    editor::commit_of,
+    editor::new_commit,
     metadata::{
         ServiceStore, decode, keys,
         records::{DoneRecord, TrashRecord},
@@ -21,20 +21,20 @@ use crate::{
     plan,
 };
 
-/// Keys of one commit.
+/// Maximum number of keys per commit.
 const KEYS_MAX: usize = 500;
 
-/// How long an answer is kept for its caller to ask again.
-const ANSWER_MS: i64 = 24 * 60 * 60 * 1000;
+/// How long a response is kept for idempotent retries.
+const RESPONSE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
 
-/// Between passes when nothing wakes it.
-const PERIOD: Duration = Duration::from_secs(600);
+/// Time between passes, unless the sweeper is woken.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Time for a page of a list that was begun before a pass to be finished from the store's history, and for
-/// several deletions in a row to share a pass.
-const SETTLE: Duration = Duration::from_secs(1);
+/// Delay before a pass. It lets a list page in progress finish from the store's history, and lets consecutive
+/// deletions share a pass.
+const SETTLE_DELAY: Duration = Duration::from_secs(1);
 
-/// Collects until `shutdown`; woken by `wake`.
+/// Runs a pass periodically and whenever `wake` is notified, until `shutdown`.
 pub(crate) async fn run(
     store: ServiceStore,
     wake: std::sync::Arc<tokio::sync::Notify>,
@@ -45,39 +45,39 @@ pub(crate) async fn run(
         if let Some(Err(error)) = shutdown.run_until_cancelled(pass(&store, clock::unix_ms())).await {
             tracing::warn!(error = %chain(&error), "garbage collection failed; it will be retried");
         }
-        let woken = async {
-            let _elapsed = tokio::time::timeout(PERIOD, wake.notified()).await;
-            tokio::time::sleep(SETTLE).await;
+        let wait = async {
+            let _elapsed = tokio::time::timeout(SWEEP_INTERVAL, wake.notified()).await;
+            tokio::time::sleep(SETTLE_DELAY).await;
         };
-        if shutdown.run_until_cancelled(woken).await.is_none() {
+        if shutdown.run_until_cancelled(wait).await.is_none() {
             return;
         }
     }
 }
 
-/// Collects everything that is due.
+/// Runs one garbage collection pass.
 ///
 /// # Errors
-/// The store's; what was not collected stays for the next pass.
+/// If a store operation fails. The next pass collects the rest.
 pub async fn pass(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     let mut token = None;
     loop {
         let page = store.scan(keys::TRASH, KEYS_MAX, token.as_ref()).await?;
-        for note in &page.records {
-            collect(store, note, now_ms).await?;
+        for record in &page.records {
+            collect(store, record, now_ms).await?;
         }
         token = page.next;
         if token.is_none() {
             break;
         }
     }
-    forget_answers(store, now_ms).await
+    delete_expired_responses(store, now_ms).await
 }
 
-pub(crate) async fn collect(store: &ServiceStore, note: &Record, now_ms: i64) -> Result<(), StoreError> {
-    let trash: TrashRecord = match decode(note) {
+pub(crate) async fn collect(store: &ServiceStore, record: &Record, now_ms: i64) -> Result<(), StoreError> {
+    let trash: TrashRecord = match decode(record) {
         Ok(trash) => trash,
-        // The others are collected all the same.
+        // Continue with the other records.
         Err(error) => {
             tracing::warn!(error = %chain(&error), "skipping an unreadable garbage collection record");
             return Ok(());
@@ -86,33 +86,34 @@ pub(crate) async fn collect(store: &ServiceStore, note: &Record, now_ms: i64) ->
     if trash.not_before_unix_ms > now_ms && !trash.doomed {
         return Ok(());
     }
-    let Some(version) = doom(store, note, &trash).await? else { return Ok(()) };
+    let Some(version) = mark_doomed(store, record, &trash).await? else { return Ok(()) };
     for prefix in &trash.prefixes {
         delete_all(store, prefix).await?;
     }
     tracing::info!(prefixes = ?trash.prefixes, "deleted orphaned records");
-    let compares = vec![plan::compare(note.key.clone(), version)];
-    let done = store.commit(commit_of(compares, vec![Write::Delete { key: note.key.clone() }])).await;
-    unless_conflict(done).map(|_version| ())
+    let compares = vec![plan::compare(record.key.clone(), version)];
+    let result = store.commit(new_commit(compares, vec![Write::Delete { key: record.key.clone() }])).await;
+    ignore_conflict(result).map(|_version| ())
 }
 
-/// Takes the note, so that nobody can claim what it names; `None` when somebody was first.
-async fn doom(
+/// Marks a trash record as doomed, so that no import can claim its rows. Returns `None` on a concurrent
+/// change.
+async fn mark_doomed(
     store: &ServiceStore,
-    note: &Record,
+    record: &Record,
     trash: &TrashRecord,
 ) -> Result<Option<Version>, StoreError> {
     if trash.doomed {
-        return Ok(Some(note.version));
+        return Ok(Some(record.version));
     }
     let doomed = TrashRecord { doomed: true, ..trash.clone() };
     let value = crate::metadata::encode(&doomed)?;
-    let compares = vec![plan::compare(note.key.clone(), note.version)];
-    let write = Write::Put { key: note.key.clone(), value };
-    unless_conflict(store.commit(commit_of(compares, vec![write])).await)
+    let compares = vec![plan::compare(record.key.clone(), record.version)];
+    let write = Write::Put { key: record.key.clone(), value };
+    ignore_conflict(store.commit(new_commit(compares, vec![write])).await)
 }
 
-fn unless_conflict(result: Result<Version, StoreError>) -> Result<Option<Version>, StoreError> {
+fn ignore_conflict(result: Result<Version, StoreError>) -> Result<Option<Version>, StoreError> {
     match result {
         Err(StoreError::Conflict(_)) => Ok(None),
         other => other.map(Some),
@@ -134,17 +135,18 @@ async fn delete(store: &ServiceStore, keys: impl Iterator<Item = String>) -> Res
     if writes.is_empty() {
         return Ok(());
     }
-    store.commit(commit_of(Vec::new(), writes)).await.map(|_version| ())
+    store.commit(new_commit(Vec::new(), writes)).await.map(|_version| ())
 }
 
-async fn forget_answers(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
+async fn delete_expired_responses(store: &ServiceStore, now_ms: i64) -> Result<(), StoreError> {
     let mut token = None;
     loop {
         let page = store.scan(keys::DONE, KEYS_MAX, token.as_ref()).await?;
-        let old = page.records.iter().filter(|record| {
-            decode::<DoneRecord>(record).is_ok_and(|done| done.at_unix_ms + ANSWER_MS < now_ms)
+        let expired = page.records.iter().filter(|record| {
+            decode::<DoneRecord>(record)
+                .is_ok_and(|response| response.at_unix_ms + RESPONSE_RETENTION_MS < now_ms)
         });
-        delete(store, old.map(|record| record.key.clone())).await?;
+        delete(store, expired.map(|record| record.key.clone())).await?;
         token = page.next;
         if token.is_none() {
             return Ok(());

@@ -1,9 +1,9 @@
-//! Answers DNS over TCP (RFC 7766): pipelined queries, answered in order, on a bounded number of connections.
+//! Serves DNS over TCP (RFC 7766): pipelined queries, answered in order, on a bounded number of connections.
 //!
-//! A connection costs its sender something or ends: it is closed when idle, when a message takes too long to
-//! arrive, when its replies are not read, and when it sends what is no query. When three quarters of the
-//! connections are taken, idle ones are closed sooner. Memory of a connection is bounded by one query and two
-//! replies of the protocol's largest size, and only what is used of it is touched.
+//! A connection is closed if it is idle, a message arrives too slowly, the client does not read its replies,
+//! or it sends something other than a query. The idle timeout is shortened when three quarters of the
+//! connection slots are in use. Each connection needs memory for at most one query and two replies of maximum
+//! size, and touches only the part that it uses.
 
 mod clients;
 
@@ -32,26 +32,26 @@ const PREFIX_BYTES: usize = 2;
 /// Largest message with its prefix.
 const FRAME_BYTES_MAX: usize = PREFIX_BYTES + 65_535;
 
-/// Bytes asked of the kernel at once.
+/// Buffer space reserved for each read.
 const READ_BYTES: usize = 4096;
 
-/// Idle time granted when connections are scarce.
-const HURRIED_IDLE: Duration = Duration::from_secs(1);
+/// The idle timeout when few connection slots are free.
+const BUSY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Bounds of all connections of a server.
+/// A server's connection limits and timeouts.
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
-    /// Connections at a time; more wait in the kernel's backlog.
+    /// Maximum number of concurrent connections. Further ones wait in the kernel's backlog.
     pub(crate) connections_max: usize,
-    /// Connections from one client; more are closed at once.
+    /// Maximum number of connections per client. Further ones are closed immediately.
     pub(crate) per_client_max: usize,
-    /// How long a connection may be without a query, and its client without reading.
-    pub(crate) idle: Duration,
+    /// Timeout for waiting for a query, and for writing replies.
+    pub(crate) idle_timeout: Duration,
     /// How long a message may take from its first byte to its last.
-    pub(crate) message: Duration,
+    pub(crate) message_timeout: Duration,
 }
 
-/// What every connection needs.
+/// The state shared by all listeners and connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
     primary: Primary,
@@ -68,17 +68,18 @@ impl Server {
         Server { primary, clients: Clients::default(), limits, slots, counters }
     }
 
-    /// Accepts until `shutdown`, then waits for the connections to finish the message that they are in.
+    /// Accepts connections until `shutdown`, then waits for them to finish their current message.
     pub(crate) async fn run(self, listener: TcpListener, shutdown: CancellationToken) {
         let mut connections = JoinSet::new();
         while let Some(accepted) = shutdown.run_until_cancelled(self.accept(&listener)).await {
             while connections.try_join_next().is_some() {}
             match accepted {
                 Ok((stream, slot)) => {
-                    connections.spawn(self.clone().connection(stream, slot, shutdown.clone()));
+                    connections.spawn(self.clone().serve_connection(stream, slot, shutdown.clone()));
                 }
                 Err(error) => {
-                    // Out of descriptors or a connection that died in the backlog: never the listener's end.
+                    // Accept errors are transient: descriptors ran out, or a connection was reset in the
+                    // backlog.
                     tracing::warn!(%error, "TCP accept failed");
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
@@ -87,33 +88,38 @@ impl Server {
         while connections.join_next().await.is_some() {}
     }
 
-    /// A listener without clients holds no slot, lest there are more listeners than slots; one connection of each may
-    /// have to wait for its own.
+    /// Accepts a connection and then waits for a slot. Acquiring the slot first would let idle listeners hold
+    /// all slots. At most one accepted connection per listener waits here.
     async fn accept(&self, listener: &TcpListener) -> io::Result<(TcpStream, OwnedSemaphorePermit)> {
         let (stream, _) = listener.accept().await?;
         let slot = Arc::clone(&self.slots).acquire_owned().await.map_err(io::Error::other)?;
         Ok((stream, slot))
     }
 
-    async fn connection(self, stream: TcpStream, slot: OwnedSemaphorePermit, shutdown: CancellationToken) {
+    async fn serve_connection(
+        self,
+        stream: TcpStream,
+        slot: OwnedSemaphorePermit,
+        shutdown: CancellationToken,
+    ) {
         let Ok(client) = stream.peer_addr().map(|address| address.ip()) else { return };
         let limit =
             if self.primary.responder.is_exempt(client) { usize::MAX } else { self.limits.per_client_max };
-        let Some(_admitted) = self.clients.admit(client, limit) else { return };
-        // Replies are written whole; waiting for more to send with them only delays the client.
-        let ended = match stream.set_nodelay(true) {
+        let Some(_client_guard) = self.clients.admit(client, limit) else { return };
+        // Replies are written whole, so Nagle's algorithm would only add latency.
+        let result = match stream.set_nodelay(true) {
             Ok(()) => Connection::new(stream, client, &self).run(&shutdown).await,
             Err(error) => Err(error),
         };
-        if let Err(error) = ended {
+        if let Err(error) = result {
             tracing::debug!(%error, "TCP connection ended early");
         }
         drop(slot);
     }
 
-    fn idle(&self) -> Duration {
-        let scarce = self.slots.available_permits() <= self.limits.connections_max / 4;
-        if scarce { self.limits.idle.min(HURRIED_IDLE) } else { self.limits.idle }
+    fn idle_timeout(&self) -> Duration {
+        let is_busy = self.slots.available_permits() <= self.limits.connections_max / 4;
+        if is_busy { self.limits.idle_timeout.min(BUSY_IDLE_TIMEOUT) } else { self.limits.idle_timeout }
     }
 }
 
@@ -127,7 +133,7 @@ struct Connection<'a> {
     used: usize,
 }
 
-/// Whether the connection goes on.
+/// Whether to keep reading from a connection.
 #[derive(PartialEq, Eq)]
 enum Next {
     Read,
@@ -142,23 +148,25 @@ impl<'a> Connection<'a> {
 
     async fn run(mut self, shutdown: &CancellationToken) -> io::Result<()> {
         loop {
-            let Some(read) = shutdown.run_until_cancelled(self.read_message()).await else { return Ok(()) };
-            if !read? || self.answer_all().await? == Next::Close {
+            let Some(has_message) = shutdown.run_until_cancelled(self.read_message()).await else {
+                return Ok(());
+            };
+            if !has_message? || self.answer_all().await? == Next::Close {
                 return Ok(());
             }
         }
     }
 
-    /// Reads until a whole message is buffered; false when the client is done or out of time.
+    /// Reads until a complete message is buffered. Returns false on EOF or timeout.
     async fn read_message(&mut self) -> io::Result<bool> {
-        let mut deadline =
-            Instant::now() + if self.input.is_empty() { self.server.idle() } else { self.message() };
-        while frame(&self.input).is_none() {
-            let fresh = self.input.is_empty();
+        let mut deadline = Instant::now()
+            + if self.input.is_empty() { self.server.idle_timeout() } else { self.message_timeout() };
+        while complete_message_length(&self.input).is_none() {
+            let starts_message = self.input.is_empty();
             self.input.reserve(READ_BYTES);
             match timeout_at(deadline, self.stream.read_buf(&mut self.input)).await {
                 Ok(Ok(0)) | Err(_) => return Ok(false),
-                Ok(Ok(_)) if fresh => deadline = Instant::now() + self.message(),
+                Ok(Ok(_)) if starts_message => deadline = Instant::now() + self.message_timeout(),
                 Ok(Ok(_)) => (),
                 Ok(Err(error)) => return Err(error),
             }
@@ -166,15 +174,15 @@ impl<'a> Connection<'a> {
         Ok(true)
     }
 
-    fn message(&self) -> Duration {
-        self.server.limits.message
+    fn message_timeout(&self) -> Duration {
+        self.server.limits.message_timeout
     }
 
-    /// Answers every message that is buffered whole.
+    /// Answers all complete messages in the input buffer.
     async fn answer_all(&mut self) -> io::Result<Next> {
         let mut next = Next::Read;
         while next == Next::Read
-            && let Some(length) = frame(&self.input)
+            && let Some(length) = complete_message_length(&self.input)
         {
             next = self.answer_one(length).await?;
             if self.output.len() - self.used < FRAME_BYTES_MAX {
@@ -185,7 +193,8 @@ impl<'a> Connection<'a> {
         Ok(next)
     }
 
-    /// What gets no reply is no query, and whoever sends it here is no resolver: the connection ends.
+    /// Answers one message. A message that is not a query closes the connection, since its sender is not a
+    /// resolver.
     async fn answer_one(&mut self, length: usize) -> io::Result<Next> {
         let mut tally = Tally::default();
         let query = &self.input[PREFIX_BYTES..PREFIX_BYTES + length];
@@ -194,15 +203,15 @@ impl<'a> Connection<'a> {
         if outcome == Outcome::Deferred {
             let responses = self.server.primary.respond(query, self.client, Transport::Tcp).await;
             for response in responses {
-                tally.reply(&response);
+                tally.record_reply(&response);
                 self.push_frame(response.len())?.copy_from_slice(&response);
                 self.flush().await?;
             }
-        } else if let Some(bytes) = tally.outcome(outcome, reply) {
+        } else if let Some(bytes) = tally.record_outcome(outcome, reply) {
             self.push_frame(bytes)?;
         }
         self.input.advance(PREFIX_BYTES + length);
-        tally.received(1, usize::from(outcome == Outcome::Ignored), 0);
+        tally.record_received(1, usize::from(outcome == Outcome::Ignored), 0);
         self.server.counters.add(&tally);
         Ok(if outcome == Outcome::Ignored { Next::Close } else { Next::Read })
     }
@@ -217,15 +226,15 @@ impl<'a> Connection<'a> {
     }
 
     async fn flush(&mut self) -> io::Result<()> {
-        let written =
-            timeout(self.server.limits.idle, self.stream.write_all(&self.output[..self.used])).await;
+        let result =
+            timeout(self.server.limits.idle_timeout, self.stream.write_all(&self.output[..self.used])).await;
         self.used = 0;
-        written.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))?
+        result.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))?
     }
 }
 
-/// Length of the first message, once all of it is there.
-fn frame(input: &[u8]) -> Option<usize> {
+/// Returns the length of the first message, if it is completely buffered.
+fn complete_message_length(input: &[u8]) -> Option<usize> {
     let (&prefix, rest) = input.split_first_chunk::<PREFIX_BYTES>()?;
     let length = usize::from(u16::from_be_bytes(prefix));
     (rest.len() >= length).then_some(length)

@@ -1,8 +1,8 @@
-//! Between what people write and what is stored and served: names, types, record data, zone files.
+//! Converts names, types, RDATA and zone files between user input, stored records and the data plane's types.
 //!
-//! What is stored was parsed and printed again, and its records are in canonical order, so two equal record sets
-//! are equal text. What passes here can be served: each set is held against the rules of zones and against the
-//! data plane itself, so that nothing is committed which every name server would then leave out.
+//! Stored data is parsed, sorted and reformatted, so equal record sets have equal text. Each set is validated
+//! against the zone rules and test-compiled, so that nothing is committed that the name servers would then
+//! skip.
 
 use bytes::Bytes;
 use flashdns_core::{
@@ -19,51 +19,51 @@ use crate::{
     metadata::records::{RecordSetRecord, SoaRecord},
 };
 
-/// Why a text is not taken.
+/// An error from parsing or validating user input.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TextError {
-    /// It is no name.
+    /// An invalid domain name.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// It is no type.
+    /// An invalid record type.
     #[error(transparent)]
     Type(#[from] TypeError),
-    /// It is no data of its type.
+    /// Invalid RDATA.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// It breaks a rule of zones.
+    /// A violation of a zone rule.
     #[error(transparent)]
     Rule(#[from] RuleError),
-    /// It is no zone file.
+    /// An invalid zone file.
     #[error(transparent)]
     File(#[from] FileError),
-    /// It is not a whole zone.
+    /// A zone file that does not hold a complete zone.
     #[error(transparent)]
     Adopt(#[from] AdoptError),
-    /// The data plane cannot serve it.
+    /// Data that the data plane cannot compile.
     #[error(transparent)]
     Zone(#[from] ZoneError),
-    /// A zone cannot be called so.
+    /// A name that is not allowed for a zone.
     #[error("{found} is not a valid zone name; the root and wildcards are not allowed")]
-    NoZone {
+    InvalidZoneName {
         /// The name.
         found: Name,
     },
-    /// A number of the start of authority.
+    /// An SOA timer that is out of range.
     #[error("{field}: found {found}, expected 0 to {TTL_MAX} seconds")]
-    Seconds {
-        /// Which.
+    TimerOutOfRange {
+        /// The timer's name.
         field: &'static str,
-        /// What it is.
+        /// The rejected value.
         found: u32,
     },
 }
 
-/// Reads the name of a zone; the final dot may be left out.
+/// Parses a zone name. The trailing dot is optional.
 pub(crate) fn zone_name(text: &str) -> Result<ZoneName, TextError> {
     let name = Name::parse(text)?.to_lowercase();
     if name.is_root() || name.labels().any(|label| label == b"*") {
-        return Err(TextError::NoZone { found: name });
+        return Err(TextError::InvalidZoneName { found: name });
     }
     Ok(ZoneName { text: name.to_string(), wire: name.as_wire().to_vec() })
 }
@@ -72,7 +72,8 @@ fn apex(zone: &ZoneName) -> Result<Name, TextError> {
     Ok(Name::from_wire(&zone.wire)?)
 }
 
-/// Reads the name of an owner as people type it: in wire form and lower case, and as text in the case as given.
+/// Parses an owner name from user input. Returns it in lowercase wire format, and as text in its original
+/// case.
 pub(crate) fn owner(zone: &ZoneName, text: &str) -> Result<(Vec<u8>, String), TextError> {
     let zone = apex(zone)?;
     let owner = present::typed_owner(text, &zone)?;
@@ -82,17 +83,17 @@ pub(crate) fn owner(zone: &ZoneName, text: &str) -> Result<(Vec<u8>, String), Te
     Ok((owner.to_lowercase().as_wire().to_vec(), owner.to_string()))
 }
 
-/// Reads a type, and writes it as it is stored.
+/// Parses a record type and returns its stored spelling.
 pub(crate) fn mnemonic(text: &str) -> Result<String, TextError> {
     Ok(present::type_name(type_number(text)?))
 }
 
-/// Reads a type.
+/// Parses a record type.
 pub(crate) fn type_number(text: &str) -> Result<u16, TextError> {
     Ok(present::parse_type(text)?)
 }
 
-/// Reads a record set of the zone: its owner in wire form and lower case, and the set as it is stored.
+/// Parses and validates a record set. Returns its owner in lowercase wire format, and the record to store.
 pub(crate) fn record_set(
     zone: &ZoneName,
     name: &str,
@@ -107,26 +108,26 @@ pub(crate) fn record_set(
     let data = data.collect::<Result<Vec<_>, DataError>>()?;
     let mut set = RrSet { owner: Name::parse(&owner)?, rtype, ttl: ttl_s, data };
     set.data.sort_unstable();
-    servable(&zone, &set)?;
-    Ok((key, stored(&set)))
+    check_servable(&zone, &set)?;
+    Ok((key, to_stored(&set)))
 }
 
-/// Holds one set against the rules and the data plane.
-pub(crate) fn servable(zone: &Name, set: &RrSet) -> Result<(), TextError> {
+/// Checks that a set follows the zone rules and compiles.
+pub(crate) fn check_servable(zone: &Name, set: &RrSet) -> Result<(), TextError> {
     validate::record_set(zone, set)?;
-    let soa = (set.rtype != rtype::SOA).then(|| placeholder(zone));
+    let soa = (set.rtype != rtype::SOA).then(|| placeholder_soa(zone));
     Zone::compile(zone.clone(), soa.into_iter().chain([set.clone()]))?;
     Ok(())
 }
 
-/// A start of authority, since there is no zone without one.
-fn placeholder(zone: &Name) -> RrSet {
+/// A dummy SOA, which `Zone::compile` requires.
+fn placeholder_soa(zone: &Name) -> RrSet {
     let mut data = zone.as_wire().repeat(2);
     data.extend_from_slice(&[0; 20]);
     RrSet { owner: zone.clone(), rtype: rtype::SOA, ttl: 0, data: vec![data.into()] }
 }
 
-pub(crate) fn stored(set: &RrSet) -> RecordSetRecord {
+pub(crate) fn to_stored(set: &RrSet) -> RecordSetRecord {
     RecordSetRecord {
         name: set.owner.to_string(),
         rtype: present::type_name(set.rtype),
@@ -135,9 +136,9 @@ pub(crate) fn stored(set: &RrSet) -> RecordSetRecord {
     }
 }
 
-/// The set as people read it: what is stored in the form for unknown types, lest an older release cannot read it, is
-/// written in that of its type.
-pub(crate) fn shown(mut record: RecordSetRecord) -> RecordSetRecord {
+/// Converts a stored set for display. RDATA that is stored in the generic form for the sake of older releases
+/// is reformatted in its type's own syntax.
+pub(crate) fn for_display(mut record: RecordSetRecord) -> RecordSetRecord {
     if record.data.iter().any(|data| data.starts_with("\\#"))
         && let Ok(set) = rrset(&record)
     {
@@ -146,7 +147,7 @@ pub(crate) fn shown(mut record: RecordSetRecord) -> RecordSetRecord {
     record
 }
 
-/// The stored set as the data plane wants it.
+/// Parses a stored set into the data plane's representation.
 pub(crate) fn rrset(record: &RecordSetRecord) -> Result<RrSet, TextError> {
     let owner = Name::parse(&record.name)?;
     let rtype = type_number(&record.rtype)?;
@@ -155,7 +156,7 @@ pub(crate) fn rrset(record: &RecordSetRecord) -> Result<RrSet, TextError> {
     Ok(RrSet { owner, rtype, ttl: record.ttl_s, data })
 }
 
-/// Reads the start of authority of the zone.
+/// Validates the SOA timers and makes its names absolute.
 pub(crate) fn soa(zone: &ZoneName, soa: SoaRecord) -> Result<SoaRecord, TextError> {
     let zone = apex(zone)?;
     let seconds = [
@@ -166,7 +167,7 @@ pub(crate) fn soa(zone: &ZoneName, soa: SoaRecord) -> Result<SoaRecord, TextErro
         ("ttl_s", soa.ttl_s),
     ];
     if let Some(&(field, found)) = seconds.iter().find(|(_, found)| *found > TTL_MAX) {
-        return Err(TextError::Seconds { field, found });
+        return Err(TextError::TimerOutOfRange { field, found });
     }
     let primary = present::typed_name(&soa.primary, &zone)?.to_string();
     let mailbox = present::typed_mailbox(&soa.mailbox, &zone)?.to_string();
@@ -175,64 +176,66 @@ pub(crate) fn soa(zone: &ZoneName, soa: SoaRecord) -> Result<SoaRecord, TextErro
 
 /// A zone file that is to be imported.
 #[derive(Debug, Default)]
-pub(crate) struct FileToRead {
-    /// As it came.
+pub(crate) struct ImportInput {
+    /// The raw file contents.
     pub(crate) file: Bytes,
-    /// What it includes.
+    /// The files that it includes.
     pub(crate) included: Included,
-    /// Whose start of authority and name servers the zone is to have.
+    /// Whether the SOA and apex NS records come from the file or from the zone.
     pub(crate) apex: Apex,
-    /// What the zone has now, if it is there.
-    pub(crate) standing: Option<ApexRecords>,
+    /// The zone's current apex records, or `None` for a new zone.
+    pub(crate) current_apex: Option<ApexRecords>,
     /// The size that the file may expand to.
     pub(crate) bytes_max: Option<usize>,
 }
 
-/// Reads a zone file, which has to be a whole zone; with what its person has to be told.
-pub(crate) fn zone_file(zone: &ZoneName, wanted: &FileToRead) -> Result<(ZoneFile, Vec<String>), TextError> {
+/// Parses and validates a complete zone file. Also returns the warnings for the user.
+pub(crate) fn zone_file(zone: &ZoneName, input: &ImportInput) -> Result<(ZoneFile, Vec<String>), TextError> {
     let apex = apex(zone)?;
     let file = present::parse_files_within(
-        &wanted.file,
-        &wanted.included,
+        &input.file,
+        &input.included,
         &apex,
-        wanted.bytes_max.unwrap_or(usize::MAX),
+        input.bytes_max.unwrap_or(usize::MAX),
     )?;
-    let mut adopted = adopt(&apex, file, wanted.apex, wanted.standing.as_ref())?;
+    let mut adopted = adopt(&apex, file, input.apex, input.current_apex.as_ref())?;
     for set in &mut adopted.sets {
         set.data.sort_unstable();
     }
-    let (sets, keeps_apex) = (adopted.sets, adopted.keeps_apex);
+    let sets = adopted.sets;
+    let keeps_apex = adopted.keeps_apex;
     validate::zone(&apex, &sets)?;
     let compiled = Zone::compile(apex.clone(), sets.iter().cloned())?;
     adopted.notes.extend(notes(&apex, validate::notes(&compiled)));
     drop(compiled);
     let missing = || RuleError::Missing { zone: apex.clone(), rtype: "SOA" };
-    let first = sets.iter().find(|set| set.rtype == rtype::SOA).ok_or_else(missing)?;
-    let (record, serial) = soa_of(first).ok_or_else(missing)?;
-    let is_kept = |set: &RrSet| keeps_apex && set.rtype == rtype::NS && set.owner == apex;
-    let rows = sets.iter().filter(|set| set.rtype != rtype::SOA && !is_kept(set));
+    let soa_set = sets.iter().find(|set| set.rtype == rtype::SOA).ok_or_else(missing)?;
+    let (record, serial) = decode_soa(soa_set).ok_or_else(missing)?;
+    let is_retained = |set: &RrSet| keeps_apex && set.rtype == rtype::NS && set.owner == apex;
+    let rows = sets.iter().filter(|set| set.rtype != rtype::SOA && !is_retained(set));
     let file = ZoneFile {
         soa: soa(zone, record)?,
         serial,
-        sets: rows.map(|set| (set.owner.to_lowercase().as_wire().to_vec(), stored(set))).collect(),
+        sets: rows.map(|set| (set.owner.to_lowercase().as_wire().to_vec(), to_stored(set))).collect(),
         records: sets.iter().map(|set| set.data.len() as u64).sum(),
         keeps_apex,
     };
     Ok((file, adopted.notes))
 }
 
-/// Notes in words, but for name servers without an address, which the zone's condition tells.
+/// Formats warnings. Omits those for apex name servers without an address, which the zone's condition already
+/// reports.
 pub(crate) fn notes(zone: &Name, notes: Vec<Note>) -> impl Iterator<Item = String> {
-    let is_told = move |note: &Note| matches!(note, Note::NoAddress { owner, rtype, .. } if owner == zone && rtype == "NS");
-    notes.into_iter().filter(move |note| !is_told(note)).map(|note| note.to_string())
+    let is_in_condition = move |note: &Note| matches!(note, Note::NoAddress { owner, rtype, .. } if owner == zone && rtype == "NS");
+    notes.into_iter().filter(move |note| !is_in_condition(note)).map(|note| note.to_string())
 }
 
-/// What a start of authority says, and its serial.
-pub(crate) fn soa_of(set: &RrSet) -> Option<(SoaRecord, u32)> {
+/// Decodes an SOA set into its fields and its serial.
+pub(crate) fn decode_soa(set: &RrSet) -> Option<(SoaRecord, u32)> {
     let data = set.data.first()?;
     let (names, numbers) = data.split_last_chunk::<20>()?;
-    let (primary, mailbox) = (1..names.len()).find_map(|at| {
-        let (primary, mailbox) = names.split_at(at);
+    let (primary, mailbox) = (1..names.len()).find_map(|index| {
+        let (primary, mailbox) = names.split_at(index);
         Some((Name::from_wire(primary).ok()?, Name::from_wire(mailbox).ok()?))
     })?;
     let mut numbers = numbers.as_chunks::<4>().0.iter().map(|number| u32::from_be_bytes(*number));
@@ -251,8 +254,8 @@ pub(crate) fn soa_of(set: &RrSet) -> Option<(SoaRecord, u32)> {
 
 /// The lines of a stored set in a zone file.
 pub(crate) fn zone_file_lines(set: RecordSetRecord) -> String {
-    let RecordSetRecord { name, rtype, ttl_s, data } = shown(set);
-    // Others call it by IANA's spelling.
+    let RecordSetRecord { name, rtype, ttl_s, data } = for_display(set);
+    // Other servers expect IANA's spelling of this type.
     let rtype = if rtype == "NSAPPTR" { "NSAP-PTR" } else { &rtype };
     data.iter().map(|data| format!("{name} {ttl_s} IN {rtype} {data}\n")).collect()
 }
@@ -271,36 +274,36 @@ mod tests {
     }
 
     fn read(text: &str) -> Result<ZoneFile, TextError> {
-        let file = FileToRead { file: text.to_owned().into(), ..FileToRead::default() };
+        let file = ImportInput { file: text.to_owned().into(), ..ImportInput::default() };
         zone_file(&zone(), &file).map(|(file, _notes)| file)
     }
 
     #[test]
-    fn zone_is_called_by_its_lower_case_name_and_not_by_every_name() {
+    fn zone_name_is_lowercased_and_validated() {
         assert_eq!(zone().text, "example.net.");
-        for wrong in [".", "*.example.net", "", "a..b"] {
-            zone_name(wrong).unwrap_err();
+        for invalid in [".", "*.example.net", "", "a..b"] {
+            zone_name(invalid).unwrap_err();
         }
     }
 
     #[test]
     fn equal_record_sets_are_equal_text() {
-        let one = set("WWW", "a", &["192.0.2.2", "192.0.2.1"]).unwrap();
-        assert_eq!(one, set("WWW.example.net.", "A", &["192.0.2.1", "192.0.2.2"]).unwrap());
-        assert_eq!((one.name.as_str(), one.rtype.as_str()), ("WWW.example.net.", "A"));
+        let record = set("WWW", "a", &["192.0.2.2", "192.0.2.1"]).unwrap();
+        assert_eq!(record, set("WWW.example.net.", "A", &["192.0.2.1", "192.0.2.2"]).unwrap());
+        assert_eq!((record.name.as_str(), record.rtype.as_str()), ("WWW.example.net.", "A"));
     }
 
     #[test]
-    fn stored_set_is_what_is_served() {
+    fn stored_set_round_trips() {
         for (rtype, data) in [("MX", "10 mail"), ("TXT", "\"a b\" c"), ("TYPE65280", "\\# 2 abcd")] {
             let stored = set("@", rtype, &[data]).unwrap();
             let served = rrset(&stored).unwrap();
-            assert_eq!(super::stored(&served), stored);
+            assert_eq!(super::to_stored(&served), stored);
         }
     }
 
     #[test]
-    fn set_that_no_name_server_could_serve_is_refused() {
+    fn unservable_set_is_rejected() {
         for (name, rtype, data) in [
             ("www.example.org.", "A", "192.0.2.1"),
             ("www", "A", "192.0.2"),
@@ -317,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn zone_file_is_a_whole_zone() {
+    fn zone_file_must_be_a_complete_valid_zone() {
         let soa = "@ 60 IN SOA ns1 hostmaster 7 1 2 3 4\n";
         let file = read(&format!("{soa}@ NS ns1\nns1 A 192.0.2.1\n")).unwrap();
         assert_eq!((file.serial, file.records, file.sets.len()), (7, 3, 2));
@@ -325,17 +328,17 @@ mod tests {
             (file.soa.primary.as_str(), file.soa.minimum_s, file.soa.ttl_s),
             ("ns1.example.net.", 4, 60)
         );
-        for wrong in ["", soa, "@ 60 IN NS ns1\n", &format!("{soa}@ NS ns1\nw CNAME a\nw A 192.0.2.1\n")] {
-            read(wrong).unwrap_err();
+        for invalid in ["", soa, "@ 60 IN NS ns1\n", &format!("{soa}@ NS ns1\nw CNAME a\nw A 192.0.2.1\n")] {
+            read(invalid).unwrap_err();
         }
     }
 
     #[test]
-    fn exported_lines_are_read_back() {
+    fn exported_lines_round_trip() {
         let soa = "@ 60 IN SOA ns1 hostmaster 7 1 2 3 4\n@ NS ns1\n";
         let file = read(&format!("{soa}a\\.b TXT \"x;y\" \"\\\"\"\n* CAA 0 issue \"ca\"\n")).unwrap();
         let lines: String = file.sets.iter().map(|(_, set)| zone_file_lines(set.clone())).collect();
-        let again = read(&format!("{soa}{lines}")).unwrap();
-        assert_eq!(again.sets, file.sets);
+        let reparsed = read(&format!("{soa}{lines}")).unwrap();
+        assert_eq!(reparsed.sets, file.sets);
     }
 }

@@ -1,8 +1,8 @@
-//! Answers DNS over UDP: plain threads pinned to cores, each with its own socket, batch and counters.
+//! Serves DNS over UDP on plain threads pinned to cores, each with its own socket, batch and counters.
 //!
-//! No async runtime, no queue and no lock is between a datagram and its answer; a task for each datagram costs
-//! more than the answer. The threads end within [`socket`]'s blocking bound after `stop` is raised, having sent
-//! what they had received. They know nothing of zones: [`Responder`] does.
+//! The query path has no async runtime, queue or lock, because a task per datagram would cost more than the
+//! answer. After `stop` is set, the threads finish their batch and exit within the timeout set in [`socket`].
+//! Zone lookups are left to the [`Responder`].
 
 mod batch;
 pub(crate) mod deferred;
@@ -27,56 +27,54 @@ use nix::{
 };
 
 use self::{
-    batch::{BATCH, Batch},
-    socket::Bound,
+    batch::{BATCH_SIZE, Batch},
+    socket::BoundSocket,
 };
 use crate::{
     counters::{Counters, Tally},
     responder::Responder,
 };
 
-/// Failing receives in a row after which a worker gives up and the process ends: it would only spin.
+/// After this many consecutive receive errors, a worker stops the process instead of spinning.
 const FAILURES_MAX: u32 = 100;
 
-/// What a set of workers serves, and how.
+/// The configuration of the UDP workers.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
-    /// Addresses that every worker listens on, ports chosen.
+pub(crate) struct WorkerConfig {
+    /// The listen addresses, with port 0 already resolved.
     pub(crate) addresses: Vec<SocketAddr>,
-    /// Workers for each address.
+    /// Number of workers per address.
     pub(crate) workers: usize,
-    /// Largest reply.
+    /// Maximum reply size in bytes.
     pub(crate) payload_max: u16,
     /// Bind each worker to a core.
     pub(crate) pin: bool,
 }
 
-/// Running workers. Dropping it does not stop them; raise `stop`, then [`Workers::join`].
+/// Handles of the running workers. Dropping them does not stop the threads; set `stop`, then call
+/// [`Workers::join`].
 #[derive(Debug)]
 pub(crate) struct Workers {
     threads: Vec<thread::JoinHandle<io::Result<()>>>,
 }
 
-/// One thread's whole world.
+/// The state of one worker thread.
 struct Worker {
-    bound: Arc<Bound>,
+    bound: Arc<BoundSocket>,
     deferred: deferred::Queue,
-    answerer: Responder,
+    responder: Responder,
     counters: Arc<Counters>,
     stop: Arc<AtomicBool>,
     payload_max: u16,
     core: Option<usize>,
 }
 
-/// Binds the sockets of all workers; the threads start with [`start`]. Two steps, so that a taken port is told
-/// before anything runs.
-///
-/// # Errors
-/// The address, and what the kernel said about it.
-pub(crate) fn bind(plan: &Plan) -> Result<Sockets, (SocketAddr, io::Error)> {
+/// Binds the sockets of all workers. This is separate from [`start`], so that a port conflict is reported
+/// before any thread runs.
+pub(crate) fn bind(config: &WorkerConfig) -> Result<Sockets, (SocketAddr, io::Error)> {
     let mut sockets = Vec::new();
-    for &address in &plan.addresses {
-        for _ in 0..plan.workers {
+    for &address in &config.addresses {
+        for _ in 0..config.workers {
             sockets.push(socket::bind(address).map_err(|error| (address, error))?);
         }
     }
@@ -85,31 +83,28 @@ pub(crate) fn bind(plan: &Plan) -> Result<Sockets, (SocketAddr, io::Error)> {
 
 /// The bound sockets of workers that do not run yet.
 #[derive(Debug)]
-pub(crate) struct Sockets(Vec<Bound>);
+pub(crate) struct Sockets(Vec<BoundSocket>);
 
-/// Starts one thread for each socket.
-///
-/// # Errors
-/// The system refused a thread; those that run are stopped by `stop`.
+/// Starts one thread per socket. If spawning fails, the threads already started run until `stop` is set.
 pub(crate) fn start(
-    plan: &Plan,
+    config: &WorkerConfig,
     sockets: Sockets,
-    answerer: &Responder,
+    responder: &Responder,
     deferred: &deferred::Queue,
     stop: &Arc<AtomicBool>,
     mut counters: impl FnMut() -> Arc<Counters>,
 ) -> io::Result<Workers> {
-    let cores = if plan.pin { allowed_cores() } else { Vec::new() };
+    let cores = if config.pin { allowed_cores() } else { Vec::new() };
     let mut threads = Vec::with_capacity(sockets.0.len());
     for (index, bound) in sockets.0.into_iter().enumerate() {
-        let core = (!cores.is_empty()).then(|| cores[index % plan.workers.max(1) % cores.len()]);
+        let core = (!cores.is_empty()).then(|| cores[index % config.workers.max(1) % cores.len()]);
         let worker = Worker {
             bound: Arc::new(bound),
             deferred: deferred.clone(),
-            answerer: answerer.clone(),
+            responder: responder.clone(),
             counters: counters(),
             stop: Arc::clone(stop),
-            payload_max: plan.payload_max,
+            payload_max: config.payload_max,
             core,
         };
         threads.push(thread::Builder::new().name(format!("dns-udp-{index}")).spawn(move || worker.run())?);
@@ -118,21 +113,19 @@ pub(crate) fn start(
 }
 
 impl Workers {
-    /// Waits until every worker has ended; blocks the calling thread.
-    ///
-    /// # Errors
-    /// The first failure of a worker; a panic of one is such.
+    /// Blocks until all workers exit, and returns the first error. A panic counts as an error.
     pub(crate) fn join(self) -> io::Result<()> {
         let mut result = Ok(());
         for thread in self.threads {
-            let ended = thread.join().unwrap_or_else(|_panic| Err(io::Error::other("UDP worker panicked")));
-            result = result.and(ended);
+            let worker_result =
+                thread.join().unwrap_or_else(|_panic| Err(io::Error::other("UDP worker panicked")));
+            result = result.and(worker_result);
         }
         result
     }
 }
 
-/// Cores for workers when the config does not say: those that this process may use.
+/// The number of cores that this process may use, which is the default worker count.
 pub(crate) fn core_count() -> usize {
     allowed_cores().len().max(1)
 }
@@ -146,47 +139,47 @@ impl Worker {
     fn run(self) -> io::Result<()> {
         self.pin();
         let mut batch = Batch::new(usize::from(self.payload_max), self.bound.packet_info);
-        let mut ahead = Lookahead::new(BATCH);
+        let mut lookahead = Lookahead::new(BATCH_SIZE);
         let mut failures = 0;
         while !self.stop.load(Ordering::Relaxed) {
             match batch.receive(self.bound.socket.as_fd()) {
                 Ok(received) => {
                     failures = 0;
-                    self.answer(&mut batch, &mut ahead, received);
+                    self.answer(&mut batch, &mut lookahead, received);
                 }
                 Err(error) if is_idle(&error) => (),
                 Err(error) => {
                     failures += 1;
-                    self.endure(failures, error)?;
+                    self.handle_receive_error(failures, error)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// One snapshot answers the whole batch.
-    fn answer(&self, batch: &mut Batch, ahead: &mut Lookahead, received: usize) {
+    /// Answers a whole batch from one catalog snapshot.
+    fn answer(&self, batch: &mut Batch, lookahead: &mut Lookahead, received: usize) {
         let mut tally = Tally::default();
-        let snapshot = self.answerer.snapshot();
-        ahead.read(&snapshot.catalog, batch.queries(received));
+        let snapshot = self.responder.snapshot();
+        lookahead.read(&snapshot.catalog, batch.queries(received));
         let mut queued = 0;
         let unanswered = batch.answer(received, |source, query, reply| {
             let client = snapshot.client(source.address.ip(), Transport::Udp { limit: self.payload_max });
-            let outcome = ahead.answer_client(&snapshot.catalog, source.index, query, &client, reply);
+            let outcome = lookahead.answer_client(&snapshot.catalog, source.index, query, &client, reply);
             queued +=
                 usize::from(outcome == Outcome::Deferred && self.deferred.push(&self.bound, source, query));
-            tally.outcome(outcome, reply)
+            tally.record_outcome(outcome, reply)
         });
-        let sent = batch.send(self.bound.socket.as_fd());
-        tally.received(received, unanswered - queued, sent.failed);
+        let send_stats = batch.send(self.bound.socket.as_fd());
+        tally.record_received(received, unanswered - queued, send_stats.failed);
         self.counters.add(&tally);
     }
 
-    /// A failing receive is mostly one datagram's error; a socket that only fails ends the process.
-    fn endure(&self, failures: u32, error: io::Error) -> io::Result<()> {
+    /// Tolerates a receive error, which usually concerns one datagram, unless the socket keeps failing.
+    fn handle_receive_error(&self, failures: u32, error: io::Error) -> io::Result<()> {
         tracing::warn!(%error, failures, "UDP receive failed");
         if failures >= FAILURES_MAX {
-            // The worker's end is only seen when all are joined, so the others have to end too.
+            // The error is reported only once all workers are joined, so stop the others too.
             self.stop.store(true, Ordering::Relaxed);
             return Err(error);
         }
@@ -197,8 +190,8 @@ impl Worker {
     fn pin(&self) {
         let Some(core) = self.core else { return };
         let mut set = CpuSet::new();
-        let pinned = set.set(core).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
-        if let Err(error) = pinned {
+        let result = set.set(core).and_then(|()| sched_setaffinity(Pid::from_raw(0), &set));
+        if let Err(error) = result {
             tracing::warn!(core, %error, "could not pin the UDP worker");
         }
     }

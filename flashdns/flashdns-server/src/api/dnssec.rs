@@ -38,17 +38,25 @@ pub(super) fn check_member_policy(policy: v1::DnssecPolicy) -> Result<(), Status
 pub(super) fn enable(
     secrets: &Secrets,
     settings: &mut Settings,
-    given: v1::DnssecPolicy,
+    requested: v1::DnssecPolicy,
 ) -> Result<(), Status> {
     let old = settings.dnssec.as_ref().map(|dnssec| dnssec.policy).unwrap_or_default();
     let policy = Policy {
-        zsk_lifetime_s: given.zsk_lifetime_s.unwrap_or(old.zsk_lifetime_s),
-        ksk_lifetime_s: given.ksk_lifetime_s.unwrap_or(old.ksk_lifetime_s),
-        dnskey_ttl_s: within("dnskey_ttl_s", given.dnskey_ttl_s.unwrap_or(old.dnskey_ttl_s), 1..=WEEK_S)?,
-        propagation_s: within("propagation_s", given.propagation_s.unwrap_or(old.propagation_s), 1..=WEEK_S)?,
-        parent_ds_ttl_s: within(
+        zsk_lifetime_s: requested.zsk_lifetime_s.unwrap_or(old.zsk_lifetime_s),
+        ksk_lifetime_s: requested.ksk_lifetime_s.unwrap_or(old.ksk_lifetime_s),
+        dnskey_ttl_s: check_range(
+            "dnskey_ttl_s",
+            requested.dnskey_ttl_s.unwrap_or(old.dnskey_ttl_s),
+            1..=WEEK_S,
+        )?,
+        propagation_s: check_range(
+            "propagation_s",
+            requested.propagation_s.unwrap_or(old.propagation_s),
+            1..=WEEK_S,
+        )?,
+        parent_ds_ttl_s: check_range(
             "parent_ds_ttl_s",
-            given.parent_ds_ttl_s.unwrap_or(old.parent_ds_ttl_s),
+            requested.parent_ds_ttl_s.unwrap_or(old.parent_ds_ttl_s),
             1..=WEEK_S,
         )?,
     };
@@ -77,12 +85,12 @@ pub(super) fn enable(
     Ok(())
 }
 
-fn within(field: &str, seconds: u32, range: RangeInclusive<u32>) -> Result<u32, Status> {
+fn check_range(field: &str, seconds: u32, range: RangeInclusive<u32>) -> Result<u32, Status> {
     let error = || invalid(field, seconds, &format!("{} to {} seconds", range.start(), range.end()));
     range.contains(&seconds).then_some(seconds).ok_or_else(error)
 }
 
-fn signed(settings: &mut Settings) -> Result<&mut Dnssec, Status> {
+fn require_signed(settings: &mut Settings) -> Result<&mut Dnssec, Status> {
     settings
         .dnssec
         .as_mut()
@@ -91,9 +99,9 @@ fn signed(settings: &mut Settings) -> Result<&mut Dnssec, Status> {
 
 pub(super) fn roll(secrets: &Secrets, settings: &mut Settings, role: &str) -> Result<(), Status> {
     let parsed =
-        [Role::Ksk, Role::Zsk].into_iter().find(|known| role.eq_ignore_ascii_case(role_name(*known)));
+        [Role::Ksk, Role::Zsk].into_iter().find(|candidate| role.eq_ignore_ascii_case(role_name(*candidate)));
     let role = parsed.ok_or_else(|| invalid("role", quoted(role), "ksk or zsk"))?;
-    let dnssec = signed(settings)?;
+    let dnssec = require_signed(settings)?;
     if !dnssec.can_roll(role) {
         return Err(Status::failed_precondition(match (dnssec.disabling, role, dnssec.awaiting_ds()) {
             (true, ..) => "DNSSEC is being disabled",
@@ -106,7 +114,7 @@ pub(super) fn roll(secrets: &Secrets, settings: &mut Settings, role: &str) -> Re
 }
 
 pub(super) fn confirm_ds(settings: &mut Settings) -> Result<(), Status> {
-    let dnssec = signed(settings)?;
+    let dnssec = require_signed(settings)?;
     let is_early = |key: &DnssecKey| key.role == Role::Ksk && matches!(key.state, KeyState::Published { .. });
     if !dnssec.disabling && dnssec.keys.iter().any(is_early) {
         return Err(Status::failed_precondition(
@@ -117,21 +125,22 @@ pub(super) fn confirm_ds(settings: &mut Settings) -> Result<(), Status> {
     Ok(())
 }
 
-pub(super) fn disable(settings: &mut Settings, now: bool) {
+pub(super) fn disable(settings: &mut Settings, immediately: bool) {
     settings.dnssec =
-        settings.dnssec.take().filter(|_| !now).map(|dnssec| Dnssec { disabling: true, ..dnssec });
+        settings.dnssec.take().filter(|_| !immediately).map(|dnssec| Dnssec { disabling: true, ..dnssec });
 }
 
 pub(super) fn describe(zone: &ZoneName, dnssec: Option<&Dnssec>, problem: String) -> v1::Dnssec {
     let unsigned =
         v1::Dnssec { zone: zone.text.clone(), state: "unsigned".to_owned(), problem, ..Default::default() };
     let (Some(dnssec), Ok(name)) = (dnssec, Name::from_wire(&zone.wire)) else { return unsigned };
-    let (parent_key, policy) = (dnssec.parent_key(), dnssec.policy);
+    let parent_key = dnssec.parent_key();
+    let policy = dnssec.policy;
     v1::Dnssec {
         state: if dnssec.disabling { "disabling" } else { "signed" }.to_owned(),
         ds: parent_key.map(|key| data_text(rtype::DS, &ds(&name, &key.dnskey))).unwrap_or_default(),
         dnskey: parent_key.map(|key| data_text(rtype::DNSKEY, &key.dnskey)).unwrap_or_default(),
-        action: action(dnssec).to_owned(),
+        action: required_action(dnssec).to_owned(),
         keys: dnssec.keys.iter().map(|key| describe_key(dnssec, key)).collect(),
         policy: Some(v1::DnssecPolicy {
             zsk_lifetime_s: Some(policy.zsk_lifetime_s),
@@ -145,7 +154,7 @@ pub(super) fn describe(zone: &ZoneName, dnssec: Option<&Dnssec>, problem: String
     }
 }
 
-fn action(dnssec: &Dnssec) -> &'static str {
+fn required_action(dnssec: &Dnssec) -> &'static str {
     match dnssec.awaiting_ds() {
         Some(_) if dnssec.signing_keys(Role::Ksk).count() > 1 => {
             "Replace the DS record at your registrar with this one."

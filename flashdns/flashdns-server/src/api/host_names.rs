@@ -19,7 +19,7 @@ fn admit<T>(request: &Request<T>) -> Result<(), Status> {
     Caller::<Dns>::admit_to(request, Action::Write, &Resource::Namespace(Balancing::SERVICE)).map(drop)
 }
 
-/// `None` for text that no client would look up, such as an IPv6 address.
+/// Normalizes a host name. Returns `None` for text that no client would look up, such as an IPv6 address.
 fn host_name(text: &str) -> Option<String> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte));
     (is_plain && (1..=NAME_BYTES_MAX).contains(&text.len())).then(|| normalize(text))

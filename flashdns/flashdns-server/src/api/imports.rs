@@ -1,4 +1,4 @@
-//! Imports of zone files: read, written and served, with how far that is for those who wait.
+//! Zone imports: parses, stores and serves a zone file, and streams progress to the caller.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,24 +9,23 @@ use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::{Api, ImportTurn, settings, status, tsig_keys, zone_name};
+use super::{Api, ImportPermit, settings, status, tsig_keys, zone_name};
 use crate::{
     adopt::{Apex, ApexRecords},
     client, clock,
     editor::{EditError, Stored, ZoneName},
     import::{self, Progress, ZoneFile},
     plan::{self, Author},
-    text::{self, FileToRead, TextError},
+    text::{self, ImportInput, TextError},
 };
 
-/// How long an import waits to be served, which is when it is compiled whole.
-const SERVED_WITHIN: Duration = Duration::from_secs(10);
+/// How long an import waits until the zone is fully compiled and served.
+const SERVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same for callers who are told meanwhile that it goes on.
-const WATCHED_SERVED_WITHIN: Duration = Duration::from_secs(300);
+/// Like [`SERVE_TIMEOUT`], for streaming calls, which receive progress updates while they wait.
+const STREAMING_SERVE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How often they are told.
-const TOLD_EVERY: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The size of file that a member may always import, since comments use no quota.
 const FILE_BYTES_FREE: u64 = 1 << 20;
@@ -34,14 +33,14 @@ const FILE_BYTES_FREE: u64 = 1 << 20;
 /// How much larger than its quota a member's file may become in memory.
 const EXPANSION_FACTOR: u64 = 4;
 
-/// A file that somebody wants to import.
+/// A validated import request.
 #[derive(Debug)]
-pub(super) struct Asked {
+pub(super) struct ImportRequest {
     pub(super) name: ZoneName,
     source: Source,
     included: Included,
     apex: Apex,
-    served_within: Duration,
+    serve_timeout: Duration,
 }
 
 #[derive(Debug)]
@@ -50,31 +49,42 @@ enum Source {
     Transfer { primary: String, key: Option<Box<tsig::Key>> },
 }
 
-/// What became of it.
+/// The result of an import.
 #[derive(Debug)]
-pub(super) struct Imported {
+pub(super) struct ImportOutcome {
     pub(super) name: ZoneName,
     pub(super) stored: Stored,
     pub(super) records: u64,
     pub(super) notes: Vec<String>,
 }
 
-impl Asked {
-    /// As the first release has it: the file's records are the zone's, whoever wrote them.
-    pub(super) fn plain(name: &str, zone_file: String) -> Result<Asked, Status> {
-        let (name, source) = (zone_name(name)?, Source::File(zone_file.into()));
-        Ok(Asked { name, source, included: Included::new(), apex: Apex::File, served_within: SERVED_WITHIN })
+impl ImportRequest {
+    /// Builds a unary import with the first release's semantics: the file's SOA and NS records always replace
+    /// the zone's.
+    pub(super) fn from_text(name: &str, zone_file: String) -> Result<ImportRequest, Status> {
+        let name = zone_name(name)?;
+        let source = Source::File(zone_file.into());
+        Ok(ImportRequest {
+            name,
+            source,
+            included: Included::new(),
+            apex: Apex::File,
+            serve_timeout: SERVE_TIMEOUT,
+        })
     }
 
-    pub(super) fn watched(request: v1::ImportZoneFileRequest) -> Result<Asked, Status> {
-        let apex = apex(request.apex)?;
+    pub(super) fn from_file_request(request: v1::ImportZoneFileRequest) -> Result<ImportRequest, Status> {
+        let apex = parse_apex(request.apex)?;
         let included = request.included.into_iter().map(|file| (file.name, file.text.into())).collect();
-        let (name, source) = (zone_name(&request.name)?, Source::File(request.zone_file));
-        Ok(Asked { name, source, included, apex, served_within: WATCHED_SERVED_WITHIN })
+        let name = zone_name(&request.name)?;
+        let source = Source::File(request.zone_file);
+        Ok(ImportRequest { name, source, included, apex, serve_timeout: STREAMING_SERVE_TIMEOUT })
     }
 
-    pub(super) fn transfer(request: v1::ImportZoneTransferRequest) -> Result<Asked, Status> {
-        let primary = match settings::address(&request.primary) {
+    pub(super) fn from_transfer_request(
+        request: v1::ImportZoneTransferRequest,
+    ) -> Result<ImportRequest, Status> {
+        let primary = match settings::parse_address(&request.primary) {
             Ok(address) => address.to_string(),
             Err(_) => {
                 let (host, port) = request.primary.split_once(':').unwrap_or((&request.primary, "53"));
@@ -89,18 +99,19 @@ impl Asked {
             }
         };
         let key = request.key.as_ref().map(tsig_keys::parse).transpose()?.map(|parsed| Box::new(parsed.key));
-        let (name, source) = (zone_name(&request.name)?, Source::Transfer { primary, key });
-        Ok(Asked {
+        let name = zone_name(&request.name)?;
+        let source = Source::Transfer { primary, key };
+        Ok(ImportRequest {
             name,
             source,
             included: Included::new(),
-            apex: apex(request.apex)?,
-            served_within: WATCHED_SERVED_WITHIN,
+            apex: parse_apex(request.apex)?,
+            serve_timeout: STREAMING_SERVE_TIMEOUT,
         })
     }
 }
 
-fn apex(number: i32) -> Result<Apex, Status> {
+fn parse_apex(number: i32) -> Result<Apex, Status> {
     match v1::Apex::try_from(number) {
         Ok(v1::Apex::Auto) => Ok(Apex::Auto),
         Ok(v1::Apex::Zone) => Ok(Apex::Zone),
@@ -125,25 +136,24 @@ impl Source {
 /// Imports a file.
 pub(super) async fn run(
     api: &Api,
-    asked: Asked,
+    request: ImportRequest,
     author: &Author,
     progress: &Progress,
-) -> Result<Imported, Status> {
-    let Asked { name, source, included, apex, served_within } = asked;
+) -> Result<ImportOutcome, Status> {
+    let ImportRequest { name, source, included, apex, serve_timeout } = request;
     api.require_feature_level(api.editor.member_project()).await?;
     let bytes_max = expansion_limit(api, &source, &included).await?;
-    let turn = api.import_turn().await?;
+    let permit = api.acquire_import_permit().await?;
     let file = source.fetch(&name).await?;
-    let standing = standing(api, &name).await?;
-    let (file, notes) =
-        parse(name.clone(), FileToRead { file, included, apex, standing, bytes_max }, Arc::clone(&turn))
-            .await?;
-    // It begins now, after its turn and after the file was read.
+    let current_apex = read_apex_records(api, &name).await?;
+    let input = ImportInput { file, included, apex, current_apex, bytes_max };
+    let (file, notes) = parse(name.clone(), input, Arc::clone(&permit)).await?;
+    // Take the start time now, after waiting for the permit and parsing the file.
     let author = Author { at_unix_ms: clock::unix_ms(), ..author.clone() };
     let stored = import::import(&api.editor, &name, &file, &author, progress).await?;
     api.sweep.notify_one();
-    api.wait_served_within(&name, stored.version, served_within).await;
-    Ok(Imported { name, stored, records: file.records, notes })
+    api.wait_served_with_timeout(&name, stored.version, serve_timeout).await;
+    Ok(ImportOutcome { name, stored, records: file.records, notes })
 }
 
 /// Refuses a member's file that is larger than the quota, and returns the size that it may expand to.
@@ -161,29 +171,29 @@ async fn expansion_limit(api: &Api, source: &Source, included: &Included) -> Res
     Ok(usize::try_from(limit.saturating_mul(EXPANSION_FACTOR)).ok())
 }
 
-/// What the zone has at its own name now, if it is there.
-async fn standing(api: &Api, name: &ZoneName) -> Result<Option<ApexRecords>, EditError> {
+/// Reads the zone's current SOA and NS sets. Returns `None` if the zone does not exist.
+async fn read_apex_records(api: &Api, name: &ZoneName) -> Result<Option<ApexRecords>, EditError> {
     let Some(Stored { zone, .. }) = api.editor.find(name).await? else { return Ok(None) };
     let servers = api.editor.name_servers(name, &zone).await?;
-    let sets =
-        (text::rrset(&plan::soa_set(&zone)).ok(), servers.and_then(|servers| text::rrset(&servers).ok()));
-    Ok(match sets {
+    let soa = text::rrset(&plan::soa_set(&zone)).ok();
+    let servers = servers.and_then(|servers| text::rrset(&servers).ok());
+    Ok(match (soa, servers) {
         (Some(soa), Some(servers)) => Some(ApexRecords { soa, servers }),
-        // A zone that cannot be read is replaced whole.
+        // Apex records that cannot be parsed are replaced with the rest of the zone.
         _ => None,
     })
 }
 
-/// Reading a large file takes a while, and would hold up every other RPC on this thread.
+/// Parses the file on a blocking thread, because a large one would stall the other RPCs on this thread.
 async fn parse(
     name: ZoneName,
-    wanted: FileToRead,
-    turn: ImportTurn,
+    input: ImportInput,
+    permit: ImportPermit,
 ) -> Result<(ZoneFile, Vec<String>), Status> {
     let parsed: Result<Result<_, TextError>, _> = tokio::task::spawn_blocking(move || {
         // A cancelled call does not stop the parser.
-        let _turn = turn;
-        text::zone_file(&name, &wanted)
+        let _permit = permit;
+        text::zone_file(&name, &input)
     })
     .await;
     let parsed =
@@ -191,28 +201,29 @@ async fn parse(
     parsed.map_err(|error| status::bad_text("zone_file", &error))
 }
 
-/// What callers hear while `work` goes on: how far it is, and at last what it came to.
-pub(super) fn told(
+/// Runs `work` and streams periodic progress messages, followed by its result.
+pub(super) fn with_progress(
     work: BoxFuture<'static, Result<v1::ImportZoneFileResponse, Status>>,
     progress: Arc<Progress>,
 ) -> BoxStream<'static, Result<v1::ImportZoneFileResponse, Status>> {
-    let every = tokio::time::interval(TOLD_EVERY);
-    // In its own task, so that a caller who stops reading cannot stall it while it holds shared locks.
+    let ticker = tokio::time::interval(PROGRESS_INTERVAL);
+    // Use a separate task, so that a caller that stops reading cannot stall the import while it holds shared
+    // locks.
     let mut task = JoinSet::new();
     task.spawn(work);
-    futures::stream::unfold(Some((task, every)), move |state| {
+    futures::stream::unfold(Some((task, ticker)), move |state| {
         let progress = Arc::clone(&progress);
         async move {
-            let (mut task, mut every) = state?;
+            let (mut task, mut ticker) = state?;
             tokio::select! {
                 done = task.join_next() => {
                     let crashed = |error| Err(Status::internal(format!("the import crashed: {error}")));
                     Some((done?.unwrap_or_else(crashed), None))
                 }
-                _ = every.tick() => {
+                _ = ticker.tick() => {
                     let (stored, record_sets) = progress.now();
                     let message = v1::ImportZoneFileResponse { stored, record_sets, ..Default::default() };
-                    Some((Ok(message), Some((task, every))))
+                    Some((Ok(message), Some((task, ticker))))
                 }
             }
         }

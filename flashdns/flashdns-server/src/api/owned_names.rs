@@ -1,4 +1,5 @@
-//! The `OwnedNames` service. A name is noted as owned before its records are written, and until they are deleted.
+//! The `OwnedNames` service. A name is recorded as owned before its records are written, and stays so until
+//! they are deleted.
 
 mod acme;
 
@@ -10,7 +11,7 @@ use photon_projects::tenancy::{Caller, Dns};
 use photon_runtime::{Action, Resource};
 use tonic::{Code, Request, Response, Status};
 
-use super::{Api, record_sets::change, status};
+use super::{Api, record_sets::parse_change, status};
 use crate::{
     clock,
     editor::ZoneName,
@@ -23,7 +24,7 @@ use crate::{
 };
 
 const OWNERS: [&str; 2] = ["fiberlb", "prismnet"];
-/// They fit into one record, however long they are.
+/// Maximum number of names per owner. This many fit in one store record even at full length.
 const NAMES_MAX: usize = 3_000;
 const TTL_S: u32 = 10;
 
@@ -34,7 +35,7 @@ struct Location {
     root: Id,
 }
 
-/// Authorizes whoever may write the records of the owning service.
+/// Requires write access to the owning service's namespace, and returns the author for the change log.
 fn author<T>(request: &Request<T>, owner: &str) -> Result<Author, Status> {
     let caller = Caller::<Dns>::admit_to(request, Action::Write, &Resource::Namespace(owner))?;
     if !OWNERS.contains(&owner) {
@@ -65,17 +66,23 @@ impl Api {
         )))
     }
 
-    async fn stored_set(&self, at: &Location, rtype: &str) -> Result<Option<RecordSetRecord>, Status> {
-        let found =
-            self.editor.store().get(&keys::record_set(at.root, &at.name.wire, rtype), Version::ABSENT).await;
-        found.and_then(|found| found.as_ref().map(decode).transpose()).map_err(|error| status::store(&error))
+    async fn stored_set(&self, location: &Location, rtype: &str) -> Result<Option<RecordSetRecord>, Status> {
+        let result = self
+            .editor
+            .store()
+            .get(&keys::record_set(location.root, &location.name.wire, rtype), Version::ABSENT)
+            .await;
+        let decoded = result.and_then(|record| record.as_ref().map(decode).transpose());
+        decoded.map_err(|error| status::store(&error))
     }
 
-    async fn owned(&self, owner: &str) -> Result<(Version, OwnedNamesRecord), Status> {
-        let found = self.editor.store().get(&keys::owned(owner), Version::ABSENT).await;
-        let found =
-            found.and_then(|found| found.map(|found| Ok((found.version, decode(&found)?))).transpose());
-        Ok(found.map_err(|error| status::store(&error))?.unwrap_or_default())
+    async fn read_owned(&self, owner: &str) -> Result<(Version, OwnedNamesRecord), Status> {
+        let result = self.editor.store().get(&keys::owned(owner), Version::ABSENT).await;
+        let Some(record) = result.map_err(|error| status::store(&error))? else {
+            return Ok(Default::default());
+        };
+        let names = decode(&record).map_err(|error| status::store(&error))?;
+        Ok((record.version, names))
     }
 
     async fn put_owned(
@@ -93,35 +100,40 @@ impl Api {
     }
 
     /// Locates a name that is owned already, or has no address yet.
-    async fn available(&self, name: &str, owned: &OwnedNamesRecord) -> Result<Location, Status> {
-        let at = self.locate(name).await?;
+    async fn locate_available(&self, name: &str, owned: &OwnedNamesRecord) -> Result<Location, Status> {
+        let location = self.locate(name).await?;
         for rtype in ["A", "AAAA", "CNAME"] {
-            if !owned.names.contains(&at.name.text) && self.stored_set(&at, rtype).await?.is_some() {
+            if !owned.names.contains(&location.name.text)
+                && self.stored_set(&location, rtype).await?.is_some()
+            {
                 return Err(Status::already_exists(format!(
                     "{} has {rtype} records already; delete them first",
-                    at.name.text
+                    location.name.text
                 )));
             }
         }
-        Ok(at)
+        Ok(location)
     }
 
     async fn write_addresses(
         &self,
-        at: &Location,
+        location: &Location,
         addresses: &[String],
         author: &Author,
     ) -> Result<(), Status> {
         let mut changes = Vec::new();
         for (rtype, is_ipv6) in [("A", false), ("AAAA", true)] {
             let data = addresses.iter().filter(|address| address.contains(':') == is_ipv6).cloned().collect();
-            let (name, r#type) = (at.name.text.clone(), rtype.to_owned());
-            let wanted = change(
-                &at.zone,
+            let name = location.name.text.clone();
+            let r#type = rtype.to_owned();
+            let desired = parse_change(
+                &location.zone,
                 v1::RecordSetChange { name, r#type, ttl_s: TTL_S, data, ..Default::default() },
             )?;
-            if self.stored_set(at, rtype).await?.map(|set| set.data).unwrap_or_default() != wanted.set.data {
-                changes.push(wanted);
+            if self.stored_set(location, rtype).await?.map(|set| set.data).unwrap_or_default()
+                != desired.set.data
+            {
+                changes.push(desired);
             }
         }
         if !changes.is_empty() {
@@ -132,13 +144,14 @@ impl Api {
                 author: author.clone(),
                 repeat: None,
             };
-            self.editor.change(&at.zone, &request).await?;
+            self.editor.change(&location.zone, &request).await?;
         }
         Ok(())
     }
 }
 
-/// Notes a failure that is about one name, so that the others go on.
+/// Records a failure that concerns only one name in `problems`, so that the remaining names are still
+/// processed.
 fn tolerate<T>(result: Result<T, Status>, problems: &mut Vec<String>) -> Result<Option<T>, Status> {
     result.map(Some).or_else(|status| match status.code() {
         Code::NotFound
@@ -170,14 +183,14 @@ impl OwnedNames for Api {
     ) -> Result<Response<v1::OwnedName>, Status> {
         let v1::CheckOwnedNameRequest { owner, name } = request.get_ref();
         author(&request, owner)?;
-        let (_, owned) = self.owned(owner).await?;
+        let (_, owned) = self.read_owned(owner).await?;
         if owned.names.len() >= NAMES_MAX {
             return Err(Status::resource_exhausted(format!(
                 "{owner} owns {NAMES_MAX} names, which is the limit"
             )));
         }
         Ok(Response::new(v1::OwnedName {
-            name: self.available(name, &owned).await?.name.text,
+            name: self.locate_available(name, &owned).await?.name.text,
             addresses: Vec::new(),
         }))
     }
@@ -191,26 +204,27 @@ impl OwnedNames for Api {
         if names.len() > NAMES_MAX {
             return Err(status::invalid("names", names.len(), "at most 3,000"));
         }
-        let (mut version, before) = self.owned(owner).await?;
-        let (mut wanted, mut problems) = (BTreeMap::new(), Vec::new());
+        let (mut version, before) = self.read_owned(owner).await?;
+        let mut desired = BTreeMap::new();
+        let mut problems = Vec::new();
         for v1::OwnedName { name, addresses } in names {
-            let found = tolerate(self.available(name, &before).await, &mut problems)?;
-            wanted.extend(found.map(|at| (at.name.text.clone(), (at, addresses))));
+            let available = tolerate(self.locate_available(name, &before).await, &mut problems)?;
+            desired.extend(available.map(|location| (location.name.text.clone(), (location, addresses))));
         }
-        let after = OwnedNamesRecord { names: wanted.keys().cloned().collect() };
-        let both = OwnedNamesRecord { names: &before.names | &after.names };
-        if both != before {
-            version = self.put_owned(owner, version, &both).await?;
+        let after = OwnedNamesRecord { names: desired.keys().cloned().collect() };
+        let combined = OwnedNamesRecord { names: &before.names | &after.names };
+        if combined != before {
+            version = self.put_owned(owner, version, &combined).await?;
         }
-        for (at, addresses) in wanted.values() {
-            tolerate(self.write_addresses(at, addresses, &author).await, &mut problems)?;
+        for (location, addresses) in desired.values() {
+            tolerate(self.write_addresses(location, addresses, &author).await, &mut problems)?;
         }
         for name in before.names.difference(&after.names) {
-            if let Some(at) = tolerate(self.locate(name).await, &mut Vec::new())? {
-                self.write_addresses(&at, &[], &author).await?;
+            if let Some(location) = tolerate(self.locate(name).await, &mut Vec::new())? {
+                self.write_addresses(&location, &[], &author).await?;
             }
         }
-        if both != after {
+        if combined != after {
             self.put_owned(owner, version, &after).await?;
         }
         Ok(Response::new(v1::SetOwnedNamesResponse { problems }))

@@ -5,9 +5,9 @@ use metadata_store::{StoreError, Version};
 use photon_projects::DEFAULT_PROJECT;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply, operator, status, zone_name};
+use super::{Api, Reply, authorize_operator, status, zone_name};
 use crate::{
-    editor::{ATTEMPTS_MAX, EditError, Scope, Stored, ZoneName, commit_of, give_way},
+    editor::{ATTEMPTS_MAX, EditError, Scope, Stored, ZoneName, back_off, new_commit},
     metadata::{keys, projects::Account},
     plan::{self, Author},
 };
@@ -15,7 +15,7 @@ use crate::{
 /// The account record lists a project's zones, and must fit into one value.
 const ZONES_LIMIT_MAX: u64 = 1_000;
 const PROJECT_ID_BYTES_MAX: usize = 64;
-/// Zones that an error lists.
+/// Maximum number of zones named in an error message.
 const LISTED_ZONES_MAX: usize = 5;
 
 /// Validates a project ID that becomes part of a key.
@@ -27,14 +27,17 @@ pub(super) fn project_id(id: &str) -> Result<&str, Status> {
 }
 
 impl Api {
-    /// The ID of a project that the caller sees; by default the caller's own.
+    /// Resolves a project that is visible to the caller to its ID. An empty string means the caller's own
+    /// project.
     async fn resolve(&self, project: &str) -> Result<String, Status> {
-        let own = self.editor.member_project();
+        let member_project = self.editor.member_project();
         if project.is_empty() {
-            return Ok(own.unwrap_or(DEFAULT_PROJECT).to_owned());
+            return Ok(member_project.unwrap_or(DEFAULT_PROJECT).to_owned());
         }
-        let found = self.projects.find(project).await.map_err(|error| status::store(&error))?;
-        let id = found.map(|project| project.id).filter(|id| own.is_none_or(|own| own == id));
+        let record = self.projects.find(project).await.map_err(|error| status::store(&error))?;
+        let id = record
+            .map(|project| project.id)
+            .filter(|id| member_project.is_none_or(|member_project| member_project == id));
         id.ok_or_else(|| {
             Status::not_found(format!(
                 "there is no project {}; see: photon project list",
@@ -43,7 +46,8 @@ impl Api {
         })
     }
 
-    /// A project's first zone waits for all nodes, because older ones would neither count nor hide it.
+    /// Rejects a project's first zone until all nodes are upgraded, because older nodes would neither count
+    /// nor hide it.
     pub(super) async fn require_feature_level(&self, project: Option<&str>) -> Result<(), Status> {
         match project {
             Some(project) if !self.gate.is_open() && self.editor.account(project).await?.zones.is_empty() => {
@@ -54,7 +58,7 @@ impl Api {
     }
 
     /// Up to `count` of a project's zones whose names sort after `after`.
-    pub(super) async fn zones_of(
+    pub(super) async fn project_zones(
         &self,
         project: &str,
         after: &str,
@@ -75,7 +79,7 @@ impl Api {
     async fn quota(&self, project: &str) -> Reply<v1::Quota> {
         let account = self.editor.account(project).await?;
         let grants = self.editor.grants().await?;
-        let own = grants.iter().filter(|grant| grant.project == project);
+        let project_grants = grants.iter().filter(|grant| grant.project == project);
         let usage = account.usage();
         Ok(Response::new(v1::Quota {
             zones: usage.zones,
@@ -84,7 +88,7 @@ impl Api {
             record_sets_max: account.limits.record_sets,
             bytes: usage.bytes,
             bytes_max: account.limits.bytes,
-            domains: own.map(|grant| grant.suffix.to_owned()).collect(),
+            domains: project_grants.map(|grant| grant.suffix.to_owned()).collect(),
         }))
     }
 
@@ -95,7 +99,7 @@ impl Api {
         version: Version,
         account: &Account,
     ) -> Result<bool, EditError> {
-        let mut commit = commit_of(Vec::new(), Vec::new());
+        let mut commit = new_commit(Vec::new(), Vec::new());
         plan::replace(&mut commit, keys::account(project), version, account)?;
         match self.editor.commit(commit).await {
             Ok(_) => Ok(true),
@@ -124,7 +128,7 @@ impl ProjectZones for Api {
     }
 
     async fn assign_zone(&self, request: Request<v1::AssignZoneRequest>) -> Reply<v1::Zone> {
-        let author = operator(&request, "", "assign zones")?;
+        let author = authorize_operator(&request, "", "assign zones")?;
         let request = request.into_inner();
         let name = zone_name(&request.name)?;
         let (project, comment) = match request.project.as_str() {
@@ -134,7 +138,7 @@ impl ProjectZones for Api {
         self.require_feature_level(project.as_deref()).await?;
         let version = self.editor.assign(&name, project.as_deref(), &Author { comment, ..author }).await?;
         self.wait_served(&name, version).await;
-        self.show(&name, self.editor.zone(&name).await?).await.map(Response::new)
+        self.describe_zone_with_notes(&name, self.editor.zone(&name).await?).await.map(Response::new)
     }
 
     async fn get_quota(&self, request: Request<v1::GetQuotaRequest>) -> Reply<v1::Quota> {
@@ -143,7 +147,7 @@ impl ProjectZones for Api {
     }
 
     async fn set_quota(&self, request: Request<v1::SetQuotaRequest>) -> Reply<v1::Quota> {
-        operator(&request, "", "set quotas")?;
+        authorize_operator(&request, "", "set quotas")?;
         let request = request.into_inner();
         if let Some(zones) = request.zones_max.filter(|zones| *zones > ZONES_LIMIT_MAX) {
             return Err(status::invalid("zones_max", zones, "at most 1,000"));
@@ -158,7 +162,7 @@ impl ProjectZones for Api {
             if self.replace_account(&project, version, &account).await? {
                 return self.quota(&project).await;
             }
-            give_way(attempt).await;
+            back_off(attempt).await;
         }
         Err(contended())
     }
@@ -167,7 +171,7 @@ impl ProjectZones for Api {
         &self,
         request: Request<v1::CloseProjectRequest>,
     ) -> Reply<v1::CloseProjectResponse> {
-        operator(&request, "", "delete projects")?;
+        authorize_operator(&request, "", "delete projects")?;
         let request = request.into_inner();
         let project = project_id(&request.project_id)?;
         if project == DEFAULT_PROJECT {
@@ -175,7 +179,7 @@ impl ProjectZones for Api {
         }
         for attempt in 1..=ATTEMPTS_MAX {
             let (mut account, version) = self.editor.read::<Account>(&keys::account(project)).await?;
-            let zones = self.zones_of(project, "", LISTED_ZONES_MAX).await?;
+            let zones = self.project_zones(project, "", LISTED_ZONES_MAX).await?;
             if !zones.is_empty() {
                 let names: Vec<String> = zones.into_iter().map(|(name, _)| name.text).collect();
                 return Err(Status::failed_precondition(format!(
@@ -188,7 +192,7 @@ impl ProjectZones for Api {
             if request.dry_run || self.replace_account(project, version, &account).await? {
                 return Ok(Response::new(v1::CloseProjectResponse {}));
             }
-            give_way(attempt).await;
+            back_off(attempt).await;
         }
         Err(contended())
     }

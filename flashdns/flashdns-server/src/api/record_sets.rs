@@ -6,7 +6,9 @@ use flashdns_core::{
     Change, Name, Zone,
     validate::{self, Note},
 };
-use flashdns_proto::v1::{self, record_set_change::Precondition as Asked, record_sets_server::RecordSets};
+use flashdns_proto::v1::{
+    self, record_set_change::Precondition as ApiPrecondition, record_sets_server::RecordSets,
+};
 use metadata_store::{MetadataStore as _, Record, Version};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -19,20 +21,21 @@ use crate::{
         records::{RecordSetRecord, ZoneRecord},
     },
     page::PageToken,
-    plan::{self, Precondition, Request as Wanted, SetChange},
+    plan::{self, Precondition, SetChange},
     text,
 };
 
-/// Record sets of a page.
+/// Maximum number of record sets per page.
 const PAGE_MAX: usize = 1000;
-/// Changes of one request; with the zone, its log and the answer they fit one commit.
+/// Maximum number of changes per request. They must fit in one commit with the zone record, the log entry and
+/// the stored response.
 const CHANGES_MAX: usize = 500;
-/// TTL where the request has none.
+/// The TTL used if the request specifies none.
 const TTL_DEFAULT_S: u32 = 300;
-/// As the store's own ids.
+/// The same limit as for the metadata store's idempotency IDs.
 const IDEMPOTENCY_ID_BYTES_MAX: usize = 64;
 
-/// The service.
+/// The gRPC `RecordSets` service.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordSetsApi(pub(crate) Api);
 
@@ -46,18 +49,18 @@ impl RecordSets for RecordSetsApi {
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
         let Stored { zone, version } = api.editor.zone(&name).await?;
-        let (from, has_soa) = first_page(&name, &zone, &request)?;
-        if api.editor.member_project().is_some() && !from.prefix.starts_with(&keys::rows(zone.root)) {
+        let (cursor, has_soa) = page_start(&name, &zone, &request)?;
+        if api.editor.member_project().is_some() && !cursor.prefix.starts_with(&keys::rows(zone.root)) {
             return Err(Status::invalid_argument(
                 "page_token: invalid for this list; start again without it",
             ));
         }
         let size = page_size(request.page_size, 100, PAGE_MAX);
         let mut page = v1::ListRecordSetsResponse::default();
-        if from.is_first && has_soa {
+        if cursor.is_first && has_soa {
             page.record_sets.push(wire::record_set(plan::soa_set(&zone), version));
         }
-        self.fill(&mut page, &from, size).await?;
+        self.fill_page(&mut page, &cursor, size).await?;
         Ok(Response::new(page))
     }
 
@@ -68,15 +71,15 @@ impl RecordSets for RecordSetsApi {
         let api = self.0.reader(&request)?;
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
-        let target = target(&name, &request.name, &request.r#type)?;
+        let target = parse_target(&name, &request.name, &request.r#type)?;
         let Stored { zone, version } = api.editor.zone(&name).await?;
         if target.set.rtype == "SOA" && target.owner == name.wire {
             return Ok(Response::new(wire::record_set(plan::soa_set(&zone), version)));
         }
         let key = keys::record_set(zone.root, &target.owner, &target.set.rtype);
-        let found = api.editor.store().get(&key, Version(0)).await.map_err(|error| status::store(&error))?;
+        let stored = api.editor.store().get(&key, Version(0)).await.map_err(|error| status::store(&error))?;
         let RecordSetRecord { name: owner, rtype, .. } = target.set;
-        let record = found.ok_or_else(|| Status::not_found(format!("{owner} {rtype}: does not exist")))?;
+        let record = stored.ok_or_else(|| Status::not_found(format!("{owner} {rtype}: does not exist")))?;
         let set = decode(&record).map_err(|error| status::store(&error))?;
         Ok(Response::new(wire::record_set(set, record.version)))
     }
@@ -88,70 +91,72 @@ impl RecordSets for RecordSetsApi {
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
         let request = request.into_inner();
         let name = zone_name(&request.zone)?;
-        let repeat = repeat(&request)?;
-        let typed: Vec<String> = request.changes.iter().map(|change| change.name.clone()).collect();
-        let changes = changes(&name, request.changes)?;
+        let idempotency = idempotency_key(&request)?;
+        let input_owners: Vec<String> = request.changes.iter().map(|change| change.name.clone()).collect();
+        let changes = parse_changes(&name, request.changes)?;
         if api.editor.member_project().is_some() {
             // The preview's errors would reveal another project's records.
             api.editor.zone(&name).await?;
         }
-        let notes = self.preview(&name, &changes, &typed)?;
-        let wanted = Wanted { changes, soa: None, expected: Version(0), author, repeat };
-        let changed = api.editor.change(&name, &wanted).await?;
-        api.wait_served(&name, changed.version).await;
-        let set = |set| wire::record_set(set, changed.version);
+        let notes = self.preview(&name, &changes, &input_owners)?;
+        let change_request =
+            plan::Request { changes, soa: None, expected: Version(0), author, repeat: idempotency };
+        let outcome = api.editor.change(&name, &change_request).await?;
+        api.wait_served(&name, outcome.version).await;
+        let set = |set| wire::record_set(set, outcome.version);
         Ok(Response::new(v1::ChangeRecordSetsResponse {
-            serial: changed.serial,
-            version: changed.version.0,
-            record_sets: changed.record_sets.into_iter().map(set).collect(),
+            serial: outcome.serial,
+            version: outcome.version.0,
+            record_sets: outcome.record_sets.into_iter().map(set).collect(),
             notes,
         }))
     }
 }
 
 impl RecordSetsApi {
-    /// Makes the changes in the zone as it is served, to tell what will be odd in it, and to refuse what would be below
-    /// a DNAME: that is never answered. A zone that is not served yet is not looked at. `typed` are the owners as they came.
+    /// Applies the changes to a copy of the served zone, to collect warnings and to reject records that a
+    /// DNAME would hide. Does nothing if the zone is not served yet. `input_owners` are the owner names as
+    /// written in the request.
     fn preview(
         &self,
         name: &ZoneName,
         changes: &[SetChange],
-        typed: &[String],
+        input_owners: &[String],
     ) -> Result<Vec<String>, Status> {
         let Some(before) = self.0.served_zone(name) else { return Ok(Vec::new()) };
-        let completed = completed(&before, changes, typed);
-        let changes: Vec<Change> = changes.iter().filter_map(data_change).collect();
-        // What cannot be served is refused elsewhere, on what is stored.
+        let owner_notes = relative_owner_notes(&before, changes, input_owners);
+        let changes: Vec<Change> = changes.iter().filter_map(to_zone_change).collect();
+        // Unservable changes are rejected elsewhere, against the stored zone.
         let Ok(after) = before.with_changes(&changes) else { return Ok(Vec::new()) };
         validate::below_dname(&before, &after, &changes)
             .map_err(|error| status::bad_text("changes", &error.into()))?;
-        let put = changes.iter().filter(|change| matches!(change, Change::Put(_)));
-        let notes = validate::notes_on(&after, put.map(|change| (change.owner(), change.rtype())));
-        Ok(completed.iter().chain(&notes).map(ToString::to_string).collect())
+        let puts = changes.iter().filter(|change| matches!(change, Change::Put(_)));
+        let notes = validate::notes_on(&after, puts.map(|change| (change.owner(), change.rtype())));
+        Ok(owner_notes.iter().chain(&notes).map(ToString::to_string).collect())
     }
 
-    /// Adds rows up to `size`, and the token of the next page.
-    async fn fill(
+    /// Fills the page up to `size` record sets and sets the next page token.
+    async fn fill_page(
         &self,
         page: &mut v1::ListRecordSetsResponse,
-        from: &PageToken,
+        cursor: &PageToken,
         size: usize,
     ) -> Result<(), Status> {
-        let room = size - page.record_sets.len();
-        if room == 0 {
-            page.next_page_token = PageToken::rows(&from.prefix);
+        let remaining = size - page.record_sets.len();
+        if remaining == 0 {
+            page.next_page_token = PageToken::start_token(&cursor.prefix);
             return Ok(());
         }
         let set = |record: &Record| Ok(wire::record_set(decode(record)?, record.version));
-        let rows = from.read(self.0.editor.store(), room, set).await?;
+        let rows = cursor.read(self.0.editor.store(), remaining, set).await?;
         page.record_sets.extend(rows.items);
         page.next_page_token = rows.next_page_token;
         Ok(())
     }
 }
 
-/// Where the list begins or goes on, and whether the start of authority is in it.
-fn first_page(
+/// Returns the position to list from, and whether the page should include the SOA.
+fn page_start(
     name: &ZoneName,
     zone: &ZoneRecord,
     request: &v1::ListRecordSetsRequest,
@@ -166,25 +171,25 @@ fn first_page(
     Ok((PageToken::first(keys::owner(zone.root, &owner)), owner == name.wire))
 }
 
-/// A record set that is named but not filled.
-fn target(zone: &ZoneName, name: &str, rtype: &str) -> Result<SetChange, Status> {
+/// Parses an owner and a type into a change without data.
+fn parse_target(zone: &ZoneName, name: &str, rtype: &str) -> Result<SetChange, Status> {
     let (owner, name) = text::owner(zone, name).map_err(|error| status::bad_text("name", &error))?;
     let rtype = text::mnemonic(rtype).map_err(|error| status::bad_text("type", &error))?;
     let set = RecordSetRecord { name, rtype, ttl_s: 0, data: Vec::new() };
     Ok(SetChange { owner, set, precondition: Precondition::None, keeps_ttl: false })
 }
 
-/// Owners that were completed although they may have been meant whole.
-fn completed(before: &Zone, changes: &[SetChange], typed: &[String]) -> Vec<Note> {
-    let put = changes.iter().zip(typed).filter(|(change, _)| !change.set.data.is_empty());
-    put.filter_map(|(change, typed)| {
-        validate::completed(before, typed, &Name::from_wire(&change.owner).ok()?)
+/// Warns about owners that were read as relative but may have been intended as absolute.
+fn relative_owner_notes(before: &Zone, changes: &[SetChange], input_owners: &[String]) -> Vec<Note> {
+    let puts = changes.iter().zip(input_owners).filter(|(change, _)| !change.set.data.is_empty());
+    puts.filter_map(|(change, input_owner)| {
+        validate::relative_owner_note(before, input_owner, &Name::from_wire(&change.owner).ok()?)
     })
     .collect()
 }
 
-/// The change as the data plane makes it.
-fn data_change(change: &SetChange) -> Option<Change> {
+/// Converts a change to the data plane's representation.
+fn to_zone_change(change: &SetChange) -> Option<Change> {
     if change.set.data.is_empty() {
         let rtype = text::type_number(&change.set.rtype).ok()?;
         return Some(Change::Delete { owner: Name::from_wire(&change.owner).ok()?, rtype });
@@ -192,14 +197,14 @@ fn data_change(change: &SetChange) -> Option<Change> {
     text::rrset(&change.set).ok().map(Change::Put)
 }
 
-fn changes(zone: &ZoneName, asked: Vec<v1::RecordSetChange>) -> Result<Vec<SetChange>, Status> {
-    if asked.is_empty() || asked.len() > CHANGES_MAX {
-        return Err(status::invalid("changes", asked.len(), "1 to 500"));
+fn parse_changes(zone: &ZoneName, requests: Vec<v1::RecordSetChange>) -> Result<Vec<SetChange>, Status> {
+    if requests.is_empty() || requests.len() > CHANGES_MAX {
+        return Err(status::invalid("changes", requests.len(), "1 to 500"));
     }
     let mut seen = BTreeSet::new();
-    let mut changes = Vec::with_capacity(asked.len());
-    for (index, asked) in asked.into_iter().enumerate() {
-        let change = change(zone, asked)
+    let mut changes = Vec::with_capacity(requests.len());
+    for (index, request) in requests.into_iter().enumerate() {
+        let change = parse_change(zone, request)
             .map_err(|error| Status::new(error.code(), format!("changes[{index}].{}", error.message())))?;
         if !seen.insert((change.owner.clone(), change.set.rtype.clone())) {
             let found = format!("{} {} twice", change.set.name, change.set.rtype);
@@ -210,38 +215,39 @@ fn changes(zone: &ZoneName, asked: Vec<v1::RecordSetChange>) -> Result<Vec<SetCh
     Ok(changes)
 }
 
-pub(super) fn change(zone: &ZoneName, asked: v1::RecordSetChange) -> Result<SetChange, Status> {
-    let precondition = precondition(&asked)?;
-    let target = target(zone, &asked.name, &asked.r#type)?;
+pub(super) fn parse_change(zone: &ZoneName, request: v1::RecordSetChange) -> Result<SetChange, Status> {
+    let precondition = parse_precondition(&request)?;
+    let target = parse_target(zone, &request.name, &request.r#type)?;
     if target.set.rtype == "SOA" {
-        let accepted = "another type; change the SOA with photon dns zone update (UpdateZone)";
-        return Err(status::invalid("type", "SOA", accepted));
+        let expected = "another type; change the SOA with photon dns zone update (UpdateZone)";
+        return Err(status::invalid("type", "SOA", expected));
     }
-    if asked.data.is_empty() {
+    if request.data.is_empty() {
         return Ok(SetChange { precondition, ..target });
     }
-    let ttl_s = asked.exact_ttl_s.unwrap_or(if asked.ttl_s == 0 { TTL_DEFAULT_S } else { asked.ttl_s });
-    let (owner, set) = text::record_set(zone, &asked.name, &asked.r#type, ttl_s, &asked.data)
+    let ttl_s = request.exact_ttl_s.unwrap_or(if request.ttl_s == 0 { TTL_DEFAULT_S } else { request.ttl_s });
+    let (owner, set) = text::record_set(zone, &request.name, &request.r#type, ttl_s, &request.data)
         .map_err(|error| status::bad_text("data", &error))?;
-    Ok(SetChange { owner, set, precondition, keeps_ttl: asked.keep_ttl })
+    Ok(SetChange { owner, set, precondition, keeps_ttl: request.keep_ttl })
 }
 
-fn precondition(asked: &v1::RecordSetChange) -> Result<Precondition, Status> {
-    let version = Version(asked.version);
-    match (Asked::try_from(asked.precondition), asked.version) {
-        (Ok(Asked::None), 0) => Ok(Precondition::None),
-        // A version alone says what is expected as clearly.
-        (Ok(Asked::None | Asked::Present), _) => Ok(Precondition::Present(version)),
-        (Ok(Asked::Absent), 0) => Ok(Precondition::Absent),
-        (Ok(Asked::Absent), _) => {
-            Err(status::invalid("version", asked.version, "0 with PRECONDITION_ABSENT"))
+fn parse_precondition(request: &v1::RecordSetChange) -> Result<Precondition, Status> {
+    let version = Version(request.version);
+    match (ApiPrecondition::try_from(request.precondition), request.version) {
+        (Ok(ApiPrecondition::None), 0) => Ok(Precondition::None),
+        // A version without a precondition implies `Present`.
+        (Ok(ApiPrecondition::None | ApiPrecondition::Present), _) => Ok(Precondition::Present(version)),
+        (Ok(ApiPrecondition::Absent), 0) => Ok(Precondition::Absent),
+        (Ok(ApiPrecondition::Absent), _) => {
+            Err(status::invalid("version", request.version, "0 with PRECONDITION_ABSENT"))
         }
-        (Err(_unknown), _) => Err(status::invalid("precondition", asked.precondition, "0, 1 or 2")),
+        (Err(_unknown), _) => Err(status::invalid("precondition", request.precondition, "0, 1 or 2")),
     }
 }
 
-/// The caller's idempotency id with what tells its request from another's.
-fn repeat(request: &v1::ChangeRecordSetsRequest) -> Result<Option<(String, u32)>, Status> {
+/// Returns the request's idempotency ID, with a checksum that detects reuse of the ID for a different
+/// request.
+fn idempotency_key(request: &v1::ChangeRecordSetsRequest) -> Result<Option<(String, u32)>, Status> {
     let id = &request.idempotency_id;
     if id.is_empty() {
         return Ok(None);

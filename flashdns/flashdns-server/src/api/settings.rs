@@ -6,7 +6,7 @@ use flashdns_proto::v1::{self, zone_settings_server::ZoneSettings};
 use metadata_store::Version;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Reply, dnssec, operator, status, tsig_keys, zone_name};
+use super::{Api, Reply, authorize_operator, dnssec, status, tsig_keys, zone_name};
 use crate::{
     editor::{Stored, ZoneName},
     metadata::settings::{Secondary, Settings},
@@ -16,11 +16,12 @@ use crate::{
 
 const TSIG_KEYS_MAX: usize = 256;
 const SECONDARIES_MAX: usize = 32;
-/// Bytes of name patterns in all keys of a zone. DNSSEC keys share the record, and must always fit.
+/// Maximum total size of the name patterns in a zone's TSIG keys. DNSSEC keys share the record, and must
+/// always fit.
 const PATTERN_BYTES_MAX: usize = 128 << 10;
 
 /// Parses the address of a name server.
-pub(super) fn address(text: &str) -> Result<SocketAddr, Status> {
+pub(super) fn parse_address(text: &str) -> Result<SocketAddr, Status> {
     let address = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53))).ok();
     let address = address.filter(|address| {
         address.port() != 0 && !address.ip().is_unspecified() && !address.ip().is_multicast()
@@ -67,13 +68,13 @@ impl Api {
     }
 
     fn dnssec_status(&self, zone: &ZoneName, settings: &Settings, version: Version) -> Response<v1::Dnssec> {
-        let served = self.served.zone(&zone.key()).unwrap_or_default();
-        let behind = (served.version.0 < version.0)
+        let zone_status = self.serving_status.zone(&zone.key()).unwrap_or_default();
+        let lag_message = (zone_status.version.0 < version.0)
             .then(|| "this node has not applied the latest change yet".to_owned());
         Response::new(dnssec::describe(
             zone,
             settings.dnssec.as_ref(),
-            served.problem.or(behind).unwrap_or_default(),
+            zone_status.problem.or(lag_message).unwrap_or_default(),
         ))
     }
 }
@@ -124,9 +125,9 @@ impl ZoneSettings for Api {
     ) -> Reply<v1::DeleteTsigKeyResponse> {
         let (api, author) = self.writer(&request, "")?;
         let v1::DeleteTsigKeyRequest { zone, name } = request.into_inner();
-        let name = tsig_keys::name(&name)?.to_string();
+        let name = tsig_keys::parse_name(&name)?.to_string();
         let delete = |settings: &mut Settings| {
-            settings.tsig_key(&name).ok_or_else(|| no_key(&name))?;
+            settings.tsig_key(&name).ok_or_else(|| key_not_found(&name))?;
             if let Some(Secondary { address, .. }) =
                 settings.secondaries.iter().find(|secondary| secondary.key.as_ref() == Some(&name))
             {
@@ -143,14 +144,14 @@ impl ZoneSettings for Api {
     }
 
     async fn add_secondary(&self, request: Request<v1::AddSecondaryRequest>) -> Reply<v1::Secondary> {
-        let author = operator(&request, "", "add secondaries")?;
+        let author = authorize_operator(&request, "", "add secondaries")?;
         let request = request.into_inner();
-        let key = (!request.key.is_empty()).then(|| tsig_keys::name(&request.key)).transpose()?;
+        let key = (!request.key.is_empty()).then(|| tsig_keys::parse_name(&request.key)).transpose()?;
         let secondary =
-            Secondary { address: address(&request.address)?, key: key.map(|name| name.to_string()) };
+            Secondary { address: parse_address(&request.address)?, key: key.map(|name| name.to_string()) };
         let add = |settings: &mut Settings| {
             if let Some(name) = &secondary.key {
-                settings.tsig_key(name).ok_or_else(|| no_key(name))?;
+                settings.tsig_key(name).ok_or_else(|| key_not_found(name))?;
             }
             settings.secondaries.retain(|other| other.address != secondary.address);
             if settings.secondaries.len() >= SECONDARIES_MAX {
@@ -184,8 +185,9 @@ impl ZoneSettings for Api {
         &self,
         request: Request<v1::RemoveSecondaryRequest>,
     ) -> Reply<v1::RemoveSecondaryResponse> {
-        let author = operator(&request, "", "remove secondaries")?;
-        let (zone, address) = (&request.get_ref().zone, address(&request.get_ref().address)?);
+        let author = authorize_operator(&request, "", "remove secondaries")?;
+        let zone = &request.get_ref().zone;
+        let address = parse_address(&request.get_ref().address)?;
         let remove = |settings: &mut Settings| {
             let removed =
                 settings.secondaries.extract_if(.., |secondary| secondary.address == address).next();
@@ -245,6 +247,6 @@ impl ZoneSettings for Api {
     }
 }
 
-fn no_key(name: &str) -> Status {
+fn key_not_found(name: &str) -> Status {
     Status::not_found(format!("the zone has no TSIG key {name}; see: photon dns key list"))
 }

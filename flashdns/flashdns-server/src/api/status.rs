@@ -1,7 +1,7 @@
-//! Every way to fail, as a gRPC status that a caller can act on.
+//! Converts errors to gRPC statuses.
 //!
-//! Wrong input, somebody else was first, not there, and not now are told apart by the code; the message has the
-//! field, what was found and what would be accepted.
+//! The code distinguishes invalid input, conflict, not found and unavailable. The message names the field,
+//! the value found and the accepted values.
 
 use metadata_store::StoreError;
 use photon_records::code;
@@ -10,12 +10,12 @@ use tonic::{Code, Status};
 
 use crate::{editor::EditError, plan::Refused, secrets::SecretError, text::TextError};
 
-/// A request that can never succeed as it is.
-pub(super) fn invalid(field: &str, found: impl std::fmt::Display, accepted: &str) -> Status {
-    Status::invalid_argument(format!("{field}: found {found}, expected {accepted}"))
+/// The status for an invalid request field.
+pub(super) fn invalid(field: &str, found: impl std::fmt::Display, expected: &str) -> Status {
+    Status::invalid_argument(format!("{field}: found {found}, expected {expected}"))
 }
 
-/// A text that is no name, no type or no record.
+/// The status for a name, type or record that does not parse.
 pub(super) fn bad_text(field: &str, error: &TextError) -> Status {
     Status::invalid_argument(format!("{field}: {}", chain(error)))
 }
@@ -25,7 +25,7 @@ impl From<EditError> for Status {
         let code = match &error {
             EditError::NoZone { .. } => Code::NotFound,
             EditError::ZoneExists { .. } => Code::AlreadyExists,
-            EditError::Refused(refused) => refused_code(refused),
+            EditError::Refused(reason) => refused_code(reason),
             EditError::IdReused { .. } => Code::InvalidArgument,
             EditError::Contended { .. } | EditError::ImportExpired { .. } => Code::Aborted,
             EditError::Store(StoreError::Denied { .. }) => Code::PermissionDenied,
@@ -35,8 +35,8 @@ impl From<EditError> for Status {
     }
 }
 
-fn refused_code(refused: &Refused) -> Code {
-    match refused {
+fn refused_code(error: &Refused) -> Code {
+    match error {
         Refused::ZoneVersion { .. } | Refused::SetVersion { .. } => Code::Aborted,
         Refused::Exists { .. } | Refused::Absent { .. } => Code::FailedPrecondition,
         Refused::NotAlone { .. }
@@ -59,7 +59,7 @@ impl From<SecretError> for Status {
     }
 }
 
-/// The beginning of a caller's text, escaped.
+/// Truncates and quotes caller input for an error message.
 pub(super) fn quoted(text: &str) -> String {
     format!("{:?}", text.chars().take(64).collect::<String>())
 }

@@ -13,24 +13,25 @@ use crate::{
     text,
 };
 
-/// Names, and types, that one key can be limited to.
+/// Maximum number of names, and of types, that one key can be limited to.
 const LIMITS_MAX: usize = 32;
 
-pub(super) struct Parsed {
+pub(super) struct ParsedKey {
     pub(super) key: tsig::Key,
     algorithm: String,
     secret: Vec<u8>,
 }
 
-/// Key names end up in other servers' configuration files, so they have no special characters.
-pub(super) fn name(text: &str) -> Result<Name, Status> {
+/// Parses a key name. Special characters are rejected because key names end up in other servers'
+/// configuration files.
+pub(super) fn parse_name(text: &str) -> Result<Name, Status> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let name =
         Name::parse(text).ok().filter(|name| is_plain && !name.is_root()).map(|name| name.to_lowercase());
     name.ok_or_else(|| invalid("key name", quoted(text), "a domain name of letters, digits, '-' and '_'"))
 }
 
-pub(super) fn parse(key: &v1::TsigKey) -> Result<Parsed, Status> {
+pub(super) fn parse(key: &v1::TsigKey) -> Result<ParsedKey, Status> {
     let algorithm = match key.algorithm.trim_end_matches('.') {
         "" => "hmac-sha256".to_owned(),
         other => other.to_ascii_lowercase(),
@@ -38,10 +39,10 @@ pub(super) fn parse(key: &v1::TsigKey) -> Result<Parsed, Status> {
     let secret = STANDARD.decode(key.secret.trim()).ok().filter(|secret| (16..=512).contains(&secret.len()));
     let secret =
         secret.ok_or_else(|| Status::invalid_argument("secret: expected 16 to 512 bytes in base64"))?;
-    let key = tsig::Key::new(name(&key.name)?, &algorithm, &secret).ok_or_else(|| {
+    let key = tsig::Key::new(parse_name(&key.name)?, &algorithm, &secret).ok_or_else(|| {
         invalid("algorithm", quoted(&algorithm), "hmac-sha256, hmac-sha384, hmac-sha512 or hmac-sha1")
     })?;
-    Ok(Parsed { key, algorithm, secret })
+    Ok(ParsedKey { key, algorithm, secret })
 }
 
 /// The record of a new key, and its secret in base64.
@@ -65,28 +66,29 @@ pub(super) fn create(
     if key.secret.is_empty() {
         key.secret = STANDARD.encode(rand::random::<[u8; 32]>());
     }
-    let (id, Parsed { algorithm, secret, .. }) = (Id::random(), parse(&key)?);
+    let id = Id::random();
+    let ParsedKey { algorithm, secret, .. } = parse(&key)?;
     let types =
         key.types.iter().map(|rtype| text::type_number(rtype).map_err(|error| bad_text("types", &error)));
     let record = TsigKey {
         id,
-        name: name(&key.name)?.to_string(),
+        name: parse_name(&key.name)?.to_string(),
         algorithm,
         transfer: key.transfer,
         update: key.update,
-        names: key.names.iter().map(|name| pattern(zone, name)).collect::<Result<_, _>>()?,
+        names: key.names.iter().map(|name| parse_pattern(zone, name)).collect::<Result<_, _>>()?,
         types: types.collect::<Result<_, _>>()?,
         sealed_secret: secrets.seal(id, &secret)?,
     };
     Ok((record, STANDARD.encode(secret)))
 }
 
-fn pattern(zone: &ZoneName, typed: &str) -> Result<String, Status> {
-    let (_, pattern) = text::owner(zone, typed).map_err(|error| bad_text("names", &error))?;
-    let starred: Vec<&str> = pattern.split('.').filter(|label| label.contains('*')).collect();
-    match starred[..] {
+fn parse_pattern(zone: &ZoneName, input: &str) -> Result<String, Status> {
+    let (_, pattern) = text::owner(zone, input).map_err(|error| bad_text("names", &error))?;
+    let wildcard_labels: Vec<&str> = pattern.split('.').filter(|label| label.contains('*')).collect();
+    match wildcard_labels[..] {
         [] | ["*"] => Ok(pattern),
-        _ => Err(invalid("names", quoted(typed), "at most one '*', as a whole label")),
+        _ => Err(invalid("names", quoted(input), "at most one '*', as a whole label")),
     }
 }
 

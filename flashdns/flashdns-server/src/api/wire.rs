@@ -1,4 +1,4 @@
-//! Between the API's messages and the records: fields are moved, nothing is decided.
+//! Conversions between API messages and stored records.
 
 use flashdns_proto::v1;
 use metadata_store::Version;
@@ -14,12 +14,12 @@ pub(super) fn soa(record: SoaRecord) -> v1::Soa {
 }
 
 pub(super) fn record_set(record: RecordSetRecord, version: Version) -> v1::RecordSet {
-    let RecordSetRecord { name, rtype, ttl_s, data } = text::shown(record);
+    let RecordSetRecord { name, rtype, ttl_s, data } = text::for_display(record);
     v1::RecordSet { name, r#type: rtype, ttl_s, data, version: version.0 }
 }
 
 pub(super) fn change(record: ChangeRecord) -> v1::Change {
-    // Versions of the past are no longer anybody's to expect.
+    // Report version 0, since a historical version is useless as a precondition.
     let sets = |sets: Vec<RecordSetRecord>| sets.into_iter().map(|set| record_set(set, Version(0))).collect();
     v1::Change {
         serial: record.serial,
@@ -32,24 +32,26 @@ pub(super) fn change(record: ChangeRecord) -> v1::Change {
     }
 }
 
-/// What is asked for where something is, else `otherwise`. In `asked` 0 says nothing, in `times` it is 0.
+/// Merges the requested SOA fields over `fallback`. In `requested`, 0 or an empty string means unset; in
+/// `times`, 0 is a real value.
 pub(super) fn soa_record(
-    asked: Option<v1::Soa>,
+    requested: Option<v1::Soa>,
     times: Option<v1::SoaTimes>,
-    otherwise: SoaRecord,
+    fallback: SoaRecord,
 ) -> SoaRecord {
-    let (asked, times) = (asked.unwrap_or_default(), times.unwrap_or_default());
-    let text = |asked: String, otherwise| if asked.is_empty() { otherwise } else { asked };
-    let number = |time: Option<u32>, asked: u32, otherwise: u32| {
-        time.unwrap_or(if asked == 0 { otherwise } else { asked })
+    let requested = requested.unwrap_or_default();
+    let times = times.unwrap_or_default();
+    let text = |requested: String, fallback| if requested.is_empty() { fallback } else { requested };
+    let number = |time: Option<u32>, requested: u32, fallback: u32| {
+        time.unwrap_or(if requested == 0 { fallback } else { requested })
     };
     SoaRecord {
-        primary: text(asked.primary, otherwise.primary),
-        mailbox: text(asked.mailbox, otherwise.mailbox),
-        refresh_s: number(times.refresh_s, asked.refresh_s, otherwise.refresh_s),
-        retry_s: number(times.retry_s, asked.retry_s, otherwise.retry_s),
-        expire_s: number(times.expire_s, asked.expire_s, otherwise.expire_s),
-        minimum_s: number(times.minimum_s, asked.minimum_s, otherwise.minimum_s),
-        ttl_s: number(times.ttl_s, asked.ttl_s, otherwise.ttl_s),
+        primary: text(requested.primary, fallback.primary),
+        mailbox: text(requested.mailbox, fallback.mailbox),
+        refresh_s: number(times.refresh_s, requested.refresh_s, fallback.refresh_s),
+        retry_s: number(times.retry_s, requested.retry_s, fallback.retry_s),
+        expire_s: number(times.expire_s, requested.expire_s, fallback.expire_s),
+        minimum_s: number(times.minimum_s, requested.minimum_s, fallback.minimum_s),
+        ttl_s: number(times.ttl_s, requested.ttl_s, fallback.ttl_s),
     }
 }

@@ -9,9 +9,9 @@ use metadata_store::{MetadataStore as _, Record, Version};
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, changes,
-    imports::{self, Asked, Imported},
-    operator, page_size, status, wire, zone_name,
+    Api, authorize_operator, changes,
+    imports::{self, ImportOutcome, ImportRequest},
+    page_size, status, wire, zone_name,
 };
 use crate::{
     clock,
@@ -23,22 +23,22 @@ use crate::{
         settings::Owner,
     },
     page::PageToken,
-    plan::{self, Author, Request as Wanted},
+    plan::{self, Author},
     text,
 };
 
-/// Zones of a page.
+/// Maximum number of zones per page.
 const PAGE_MAX: usize = 1000;
-/// Rows of one part of an export.
+/// Number of record sets per export message.
 const EXPORT_ROWS: usize = 500;
-/// Name servers of a new zone.
+/// Maximum number of name servers of a new zone.
 const NAME_SERVERS_MAX: usize = 32;
-/// Record sets of a zone up to which it is looked through for what is odd whenever somebody looks at it.
-const NOTED_SETS_MAX: usize = 2000;
+/// Reading a zone scans it for warnings only if it has at most this many record sets.
+const NOTES_SCAN_SETS_MAX: usize = 2000;
 /// TTL of a new zone's NS records.
 const NAME_SERVER_TTL_S: u32 = 3600;
 
-/// The service.
+/// The gRPC `Zones` service.
 #[derive(Debug, Clone)]
 pub(crate) struct ZonesApi(pub(crate) Api);
 
@@ -61,7 +61,7 @@ impl Zones for ZonesApi {
         let api = self.0.reader(&request)?;
         let name = zone_name(&request.get_ref().name)?;
         let stored = api.editor.zone(&name).await?;
-        Ok(Response::new(api.show(&name, stored).await?))
+        Ok(Response::new(api.describe_zone_with_notes(&name, stored).await?))
     }
 
     async fn list_zones(
@@ -69,19 +69,19 @@ impl Zones for ZonesApi {
         request: Request<v1::ListZonesRequest>,
     ) -> Result<Response<v1::ListZonesResponse>, Status> {
         let api = self.0.reader(&request)?;
-        let v1::ListZonesRequest { page_size: asked, page_token } = request.into_inner();
-        let size = page_size(asked, 100, PAGE_MAX);
+        let v1::ListZonesRequest { page_size: requested_size, page_token } = request.into_inner();
+        let size = page_size(requested_size, 100, PAGE_MAX);
         if let Some(project) = api.editor.member_project() {
-            return api.list_own(project, &page_token, size).await.map(Response::new);
+            return api.list_project_page(project, &page_token, size).await.map(Response::new);
         }
-        let from = PageToken::parse(&page_token, keys::ZONES)?;
+        let cursor = PageToken::parse(&page_token, keys::ZONES)?;
         let zone = |record: &Record| {
             Ok((record.key.clone(), Stored { zone: decode(record)?, version: record.version }))
         };
-        let page = from.read(api.editor.store(), size, zone).await?;
+        let page = cursor.read(api.editor.store(), size, zone).await?;
         let mut zones = Vec::new();
         for (key, stored) in page.items {
-            zones.push(api.shown(&key, stored).await?);
+            zones.push(api.describe_zone(&key, stored).await?);
         }
         Ok(Response::new(v1::ListZonesResponse { zones, next_page_token: page.next_page_token }))
     }
@@ -97,11 +97,12 @@ impl Zones for ZonesApi {
         let soa = wire::soa_record(soa, soa_times, before.zone.soa);
         let soa = checked_soa(&name, soa)?;
         let expected = Version(expected_version);
-        let wanted = Wanted { changes: Vec::new(), soa: Some(soa), expected, author, repeat: None };
-        let changed = api.editor.change(&name, &wanted).await?;
-        api.wait_served(&name, changed.version).await;
+        let change_request =
+            plan::Request { changes: Vec::new(), soa: Some(soa), expected, author, repeat: None };
+        let outcome = api.editor.change(&name, &change_request).await?;
+        api.wait_served(&name, outcome.version).await;
         let stored = api.editor.zone(&name).await?;
-        Ok(Response::new(api.show(&name, stored).await?))
+        Ok(Response::new(api.describe_zone_with_notes(&name, stored).await?))
     }
 
     async fn delete_zone(
@@ -124,10 +125,10 @@ impl Zones for ZonesApi {
     ) -> Result<Response<v1::ImportZoneResponse>, Status> {
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
         let v1::ImportZoneRequest { name, zone_file, .. } = request.into_inner();
-        let asked = Asked::plain(&name, zone_file)?;
-        let Imported { name, stored, records, notes } =
-            imports::run(&api, asked, &author, &Progress::default()).await?;
-        let zone = Some(api.shown(&name.key(), stored).await?);
+        let import = ImportRequest::from_text(&name, zone_file)?;
+        let ImportOutcome { name, stored, records, notes } =
+            imports::run(&api, import, &author, &Progress::default()).await?;
+        let zone = Some(api.describe_zone(&name.key(), stored).await?);
         Ok(Response::new(v1::ImportZoneResponse { zone, records, notes }))
     }
 
@@ -136,16 +137,19 @@ impl Zones for ZonesApi {
         request: Request<v1::ImportZoneFileRequest>,
     ) -> Result<Response<Self::ImportZoneFileStream>, Status> {
         let (api, author) = self.0.writer(&request, &request.get_ref().comment)?;
-        let asked = Asked::watched(request.into_inner())?;
-        Ok(Response::new(api.import_with_progress(asked, author)))
+        let import = ImportRequest::from_file_request(request.into_inner())?;
+        Ok(Response::new(api.import_with_progress(import, author)))
     }
 
     async fn import_zone_transfer(
         &self,
         request: Request<v1::ImportZoneTransferRequest>,
     ) -> Result<Response<Self::ImportZoneTransferStream>, Status> {
-        let author = operator(&request, &request.get_ref().comment, "import a zone from another server")?;
-        Ok(Response::new(self.0.import_with_progress(Asked::transfer(request.into_inner())?, author)))
+        let author =
+            authorize_operator(&request, &request.get_ref().comment, "import a zone from another server")?;
+        Ok(Response::new(
+            self.0.import_with_progress(ImportRequest::from_transfer_request(request.into_inner())?, author),
+        ))
     }
 
     async fn export_zone(
@@ -173,56 +177,61 @@ impl Api {
         request: v1::CreateZoneRequest,
         author: &Author,
     ) -> Result<v1::Zone, Status> {
-        let new = new_zone(request)?;
-        let stored = self.editor.create(&new, author).await?;
-        self.wait_served(&new.name, stored.version).await;
-        self.show(&new.name, stored).await
+        let spec = new_zone(request)?;
+        let stored = self.editor.create(&spec, author).await?;
+        self.wait_served(&spec.name, stored.version).await;
+        self.describe_zone_with_notes(&spec.name, stored).await
     }
 
     /// One page of a project's zones. The token is the last name of the previous page.
-    async fn list_own(
+    async fn list_project_page(
         &self,
         project: &str,
         token: &str,
         size: usize,
     ) -> Result<v1::ListZonesResponse, Status> {
-        let mut zones = self.zones_of(project, token, size + 1).await?;
+        let mut zones = self.project_zones(project, token, size + 1).await?;
         let mut page = v1::ListZonesResponse::default();
         if zones.len() > size {
             zones.truncate(size);
             page.next_page_token = zones.last().map(|(name, _)| name.text.clone()).unwrap_or_default();
         }
         for (name, stored) in zones {
-            page.zones.push(self.shown(&name.key(), stored).await?);
+            page.zones.push(self.describe_zone(&name.key(), stored).await?);
         }
         Ok(page)
     }
 
     fn import_with_progress(
         &self,
-        asked: Asked,
+        import: ImportRequest,
         author: Author,
     ) -> <ZonesApi as Zones>::ImportZoneFileStream {
-        let (api, progress) = (self.clone(), Arc::new(Progress::default()));
-        let watched = Arc::clone(&progress);
+        let api = self.clone();
+        let progress = Arc::new(Progress::default());
+        let task_progress = Arc::clone(&progress);
         let work = async move {
-            let Imported { name, stored, records, notes } =
-                imports::run(&api, asked, &author, &watched).await?;
-            let (stored_sets, record_sets) = watched.now();
-            let zone = Some(api.shown(&name.key(), stored).await?);
+            let ImportOutcome { name, stored, records, notes } =
+                imports::run(&api, import, &author, &task_progress).await?;
+            let (stored_sets, record_sets) = task_progress.now();
+            let zone = Some(api.describe_zone(&name.key(), stored).await?);
             Ok(v1::ImportZoneFileResponse { stored: stored_sets, record_sets, zone, records, notes })
         };
-        imports::told(Box::pin(work), progress)
+        imports::with_progress(Box::pin(work), progress)
     }
 
-    /// One zone, with what is odd in it.
-    pub(super) async fn show(&self, name: &ZoneName, stored: Stored) -> Result<v1::Zone, Status> {
-        let zone = self.served_zone(name).filter(|zone| zone.rrset_count() <= NOTED_SETS_MAX);
+    /// Builds the API representation of a zone, including its warnings.
+    pub(super) async fn describe_zone_with_notes(
+        &self,
+        name: &ZoneName,
+        stored: Stored,
+    ) -> Result<v1::Zone, Status> {
+        let zone = self.served_zone(name).filter(|zone| zone.rrset_count() <= NOTES_SCAN_SETS_MAX);
         let notes = zone.map(|zone| text::notes(zone.name(), validate::notes(&zone)).collect());
-        Ok(v1::Zone { notes: notes.unwrap_or_default(), ..self.shown(&name.key(), stored).await? })
+        Ok(v1::Zone { notes: notes.unwrap_or_default(), ..self.describe_zone(&name.key(), stored).await? })
     }
 
-    async fn shown(&self, key: &str, Stored { zone, version }: Stored) -> Result<v1::Zone, Status> {
+    async fn describe_zone(&self, key: &str, Stored { zone, version }: Stored) -> Result<v1::Zone, Status> {
         let owner = self.owner(key, &zone, version).await?;
         let mut conditions = self.conditions(key, version);
         conditions.extend(owner.as_ref().map(|owner| self.ownership(&zone.name, owner)));
@@ -242,7 +251,7 @@ impl Api {
 
     /// Reads the store only if this node serves another version, so that a list costs no read per zone.
     async fn owner(&self, key: &str, zone: &ZoneRecord, version: Version) -> Result<Option<Owner>, Status> {
-        if self.served.zone(key).is_none_or(|served| served.version != version) {
+        if self.serving_status.zone(key).is_none_or(|served| served.version != version) {
             return Ok(self.editor.owner(zone).await?);
         }
         let served = Name::parse(&zone.name).ok().and_then(|name| self.directory.get(&name));
@@ -263,40 +272,41 @@ impl Api {
     }
 
     fn conditions(&self, key: &str, version: Version) -> Vec<v1::Condition> {
-        let Some(served) = self.served.zone(key) else {
-            let why = self.served.freshness().error.unwrap_or_else(|| "not loaded yet".to_owned());
-            return vec![condition("Served", false, format!("not served: {why}"))];
+        let Some(served) = self.serving_status.zone(key) else {
+            let reason = self.serving_status.freshness().error.unwrap_or_else(|| "not loaded yet".to_owned());
+            return vec![condition("Served", false, format!("not served: {reason}"))];
         };
-        let current = served.version.0 >= version.0;
-        let ok = current && served.problem.is_none();
+        let is_current = served.version.0 >= version.0;
+        let ok = is_current && served.problem.is_none();
         let message = match served.problem {
             Some(problem) => problem,
-            None if current => format!("serial {}", served.serial),
+            None if is_current => format!("serial {}", served.serial),
             None => {
                 format!("still serial {}; this node has not applied the latest change yet", served.serial)
             }
         };
         let lame = served.lame;
-        let names = if lame.is_empty() {
+        let name_servers = if lame.is_empty() {
             condition("NameServers", true, String::new())
         } else {
             let message = format!("no address in the zone for {}; add A or AAAA records", lame.join(", "));
             condition("NameServers", false, message)
         };
-        vec![condition("Served", ok, message), names]
+        vec![condition("Served", ok, message), name_servers]
     }
 
-    /// The zone as text, page by page: the start of authority, then every row.
+    /// Streams the zone as zone file text: the SOA, then the other record sets page by page.
     fn export(&self, zone: ZoneRecord) -> BoxStream<'static, Result<v1::ExportZoneResponse, Status>> {
         let store = self.editor.store().clone();
         let head =
             format!("; {} serial {}, exported at {}\n", zone.name, zone.serial, clock::unix_ms() / 1000)
                 + &text::zone_file_lines(plan::soa_set(&zone));
         let prefix = keys::rows(zone.root);
-        let pages = futures::stream::try_unfold(Some(None), move |from| {
-            let (store, prefix) = (store.clone(), prefix.clone());
+        let pages = futures::stream::try_unfold(Some(None), move |cursor| {
+            let store = store.clone();
+            let prefix = prefix.clone();
             async move {
-                let Some(token) = from else { return Ok(None) };
+                let Some(token) = cursor else { return Ok(None) };
                 let page = store.scan(&prefix, EXPORT_ROWS, Option::as_ref(&token)).await;
                 let page = page.map_err(|error| status::store(&error))?;
                 let mut text = String::new();

@@ -1,6 +1,7 @@
 //! The key reconciler: refreshes signatures, advances rollovers, and looks for new DS records at the parent.
 //!
-//! Every node runs it, without a leader. A step commits only if the stored keys are still those that this node serves.
+//! Every node runs it, without a leader. A step commits only if the stored keys are still those that this
+//! node serves.
 
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
@@ -42,7 +43,7 @@ impl KeyReconciler {
     async fn follow_timers(&self) {
         self.editor.store().opened().await;
         loop {
-            let mut pause = PERIOD;
+            let mut delay = PERIOD;
             for zone in self.directory.all() {
                 if let Err(status) = self.advance(&zone).await {
                     tracing::warn!(
@@ -50,10 +51,10 @@ impl KeyReconciler {
                         error = status.message(),
                         "DNSSEC maintenance failed; retrying"
                     );
-                    pause = RETRY_AFTER;
+                    delay = RETRY_AFTER;
                 }
             }
-            sleep(pause).await;
+            sleep(delay).await;
         }
     }
 
@@ -69,14 +70,14 @@ impl KeyReconciler {
     async fn poll_parents(&self) {
         let mut not_before = HashMap::new();
         while !self.parental_agents.is_empty() {
-            not_before.retain(|_, at| *at > Instant::now());
+            not_before.retain(|_, deadline| *deadline > Instant::now());
             for zone in self.directory.all() {
                 let Some(dnssec) = &zone.current.settings.dnssec else { continue };
                 let Some(key) = dnssec.awaiting_ds().filter(|key| !not_before.contains_key(&key.id)) else {
                     continue;
                 };
-                let pause = Duration::from_secs(dnssec.policy.propagation_s.min(DS_POLL_S_MAX).into());
-                not_before.insert(key.id, Instant::now() + pause);
+                let delay = Duration::from_secs(dnssec.policy.propagation_s.min(DS_POLL_S_MAX).into());
+                not_before.insert(key.id, Instant::now() + delay);
                 if let Err(error) = self.confirm_if_published(&zone, &key.dnskey).await {
                     tracing::warn!(
                         zone = zone.current.record.name,

@@ -1,13 +1,15 @@
-//! The key state machine: pre-publication ZSK rollover and double-KSK rollover (RFC 7583 §3.2.1, §3.3.1). Pure.
+//! The key state machine: pre-publication ZSK rollover and double-KSK rollover (RFC 7583 §3.2.1, §3.3.1).
+//! Pure.
 
 use crate::metadata::settings::{Dnssec, DnssecKey, KeyState, Policy, Role};
 
 const VALIDITY_S: u32 = 28 * 86_400;
-/// So a zone stays valid for at least 21 days without the metadata store.
+/// How often signatures are refreshed. A zone thus stays valid for at least 21 days without the metadata
+/// store.
 const REFRESH_S: u64 = 7 * 86_400;
 
 impl Policy {
-    /// When no cache holds a record with this TTL that is replaced now.
+    /// Returns the time by which a record with this TTL, if replaced now, has expired from all caches.
     fn expired_from_caches(self, ttl_s: u32, now_s: u64) -> u64 {
         now_s + 1 + u64::from(self.propagation_s) + u64::from(ttl_s.min(VALIDITY_S))
     }
@@ -30,7 +32,7 @@ impl Dnssec {
         self.keys.iter().filter(move |key| key.role == role)
     }
 
-    /// Every KSK signs, but only the active ZSK.
+    /// The keys that sign in `role`: all KSKs, or only the active ZSK.
     pub(crate) fn signing_keys(&self, role: Role) -> impl Iterator<Item = &DnssecKey> {
         self.keys_of(role).filter(|key| key.role == Role::Ksk || matches!(key.state, KeyState::Active { .. }))
     }
@@ -147,7 +149,7 @@ impl Dnssec {
 /// A transition with its comment for the change log.
 #[derive(Debug)]
 pub(crate) struct Step {
-    /// `None`: the zone becomes unsigned.
+    /// The new state, or `None` if the zone becomes unsigned.
     pub(crate) next: Option<Dnssec>,
     pub(crate) comment: &'static str,
 }
@@ -186,7 +188,8 @@ mod tests {
             assert!(dnssec.expires_at_s() >= (today + 21) * day);
         }
         dnssec.confirm_ds(400 * day);
-        assert_eq!(advance(advance(dnssec, 401 * day, 300).unwrap(), 402 * day, 300), None);
+        let still_signed = advance(dnssec, 401 * day, 300).unwrap();
+        assert_eq!(advance(still_signed, 402 * day, 300), None);
     }
 
     proptest! {
@@ -197,7 +200,8 @@ mod tests {
         ) {
             let policy = Policy { zsk_lifetime_s, ksk_lifetime_s, dnskey_ttl_s, propagation_s, parent_ds_ttl_s };
             let mut dnssec = Dnssec::new(policy, key(Role::Ksk), key(Role::Zsk), 0);
-            let (mut ds, mut past) = (dnssec.keys[0].id, Vec::new());
+            let mut ds = dnssec.keys[0].id;
+            let mut past = Vec::new();
             for now_s in 0..100 {
                 dnssec = advance(dnssec, now_s, max_ttl_s).unwrap();
                 if now_s % parent_period_s == 0 {

@@ -2,7 +2,7 @@
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version, Write};
 
-use super::{ATTEMPTS_MAX, EditError, Editor, commit_of, give_way};
+use super::{ATTEMPTS_MAX, EditError, Editor, back_off, new_commit};
 use crate::{
     clock,
     metadata::{
@@ -15,7 +15,7 @@ use crate::{
     sweep,
 };
 
-/// Unfinished imports of one project. Their rows are in the store, but in no zone.
+/// Maximum number of unfinished imports per project. Their rows use store space but belong to no zone.
 const UNFINISHED_IMPORTS_MAX: usize = 4;
 
 type Sets<'a> = &'a [&'a RecordSetRecord];
@@ -35,15 +35,16 @@ impl Editor {
         &self,
         basis: &Basis,
         request: &Request,
-        planned: Planned,
+        change_plan: Planned,
     ) -> Result<Version, EditError> {
         let mut removed = Vec::new();
         for change in &request.changes {
             removed.extend(basis.rows.get(&plan::row_key(basis, change)).map(|row| &row.set));
         }
-        let added: Vec<_> = planned.record_sets.iter().collect();
+        let added: Vec<_> = change_plan.record_sets.iter().collect();
         let effect = Effect::Changed { removed: &removed, added: &added };
-        self.commit_zone(&planned.zone, effect, commit_of(planned.compares, planned.writes)).await
+        self.commit_zone(&change_plan.zone, effect, new_commit(change_plan.compares, change_plan.writes))
+            .await
     }
 
     /// Commits a change that compares the zone's record. That compare also covers the zone's owner.
@@ -69,7 +70,7 @@ impl Editor {
         let (before, version) = self.read::<Account>(&key).await?;
         let mut account = before.clone();
         let bytes = match effect {
-            Effect::Created(_) if account.is_closed => return Err(closed()),
+            Effect::Created(_) if account.is_closed => return Err(project_closed()),
             Effect::Created(sets) | Effect::Replaced(sets) => {
                 self.check_records(&zone.name, sets).await?;
                 self.collect_trash(&mut account).await?;
@@ -118,11 +119,11 @@ impl Editor {
     async fn trim_history(&self, zone: &ZoneRecord, commit: &mut Commit) -> Result<(), EditError> {
         let key = keys::history(zone.id);
         let (mut history, _) = self.read::<History>(&key).await?;
-        let answer = puts(commit, keys::DONE).next();
+        let response = puts(commit, keys::DONE).next();
         let change = RetainedChange {
             sequence: zone.change_seq,
-            answer: answer.map(|(key, _)| key.to_owned()),
-            bytes: puts(commit, keys::LOG).chain(answer).map(|(_, bytes)| bytes).sum(),
+            answer: response.map(|(key, _)| key.to_owned()),
+            bytes: puts(commit, keys::LOG).chain(response).map(|(_, bytes)| bytes).sum(),
         };
         for expired in history.push(change) {
             commit.writes.push(Write::Delete { key: keys::change(zone.id, expired.sequence) });
@@ -133,36 +134,37 @@ impl Editor {
     }
 
     /// Commits the trash record that begins an import, and counts it for a member's project.
-    pub(crate) async fn begin_import(&self, zone: &str, note: Write) -> Result<Version, EditError> {
+    pub(crate) async fn begin_import(&self, zone: &str, trash_write: Write) -> Result<Version, EditError> {
         for attempt in 1..=ATTEMPTS_MAX {
-            let mut commit = commit_of(Vec::new(), vec![note.clone()]);
+            let mut commit = new_commit(Vec::new(), vec![trash_write.clone()]);
             if let Some(project) = self.member_project() {
                 let key = keys::account(project);
                 let (mut account, version) = self.read::<Account>(&key).await?;
                 self.collect_trash(&mut account).await?;
                 if account.trash.len() >= UNFINISHED_IMPORTS_MAX {
-                    let what = format!(
+                    let message = format!(
                         "the project has {UNFINISHED_IMPORTS_MAX} running or interrupted imports, which is the \
                          limit; an interrupted one counts for 15 minutes"
                     );
-                    return Err(StoreError::NoSpace { what }.into());
+                    return Err(StoreError::NoSpace { what: message }.into());
                 }
-                account.trash.insert(note.key().to_owned());
+                account.trash.insert(trash_write.key().to_owned());
                 plan::replace(&mut commit, key, version, &account)?;
             }
             match self.commit(commit).await {
-                Err(StoreError::Conflict(_)) => give_way(attempt).await,
+                Err(StoreError::Conflict(_)) => back_off(attempt).await,
                 result => return Ok(result?),
             }
         }
         Err(EditError::Contended { zone: zone.to_owned() })
     }
 
-    /// Collects a project's due trash before it adds a zone or an import, so that it cannot outrun the sweeper.
+    /// Collects a project's due trash before it adds a zone or an import, so that it cannot outrun the
+    /// sweeper.
     async fn collect_trash(&self, account: &mut Account) -> Result<(), StoreError> {
         for key in std::mem::take(&mut account.trash) {
-            let Some(note) = self.store.get(&key, Version::ABSENT).await? else { continue };
-            sweep::collect(&self.store, &note, clock::unix_ms()).await?;
+            let Some(trash_record) = self.store.get(&key, Version::ABSENT).await? else { continue };
+            sweep::collect(&self.store, &trash_record, clock::unix_ms()).await?;
             if self.store.get(&key, Version::ABSENT).await?.is_some() {
                 account.trash.insert(key);
             }
@@ -176,7 +178,7 @@ impl Editor {
     }
 }
 
-pub(super) fn closed() -> EditError {
+pub(super) fn project_closed() -> EditError {
     StoreError::Denied { what: "the project is being deleted".to_owned() }.into()
 }
 

@@ -3,7 +3,7 @@
 use metadata_store::{Scan, StoreError, Version};
 use photon_records::scan_all;
 
-use super::{ATTEMPTS_MAX, EditError, Editor, ZoneName, accounts::closed, give_way, names, settings};
+use super::{ATTEMPTS_MAX, EditError, Editor, ZoneName, accounts::project_closed, back_off, names, settings};
 use crate::{
     metadata::{
         decode, keys,
@@ -25,10 +25,10 @@ impl Editor {
         if let Some(project) = project {
             names::check_grant(&self.grants().await?, project, &name.text)?;
         }
-        let _turn = self.queue(name).await;
+        let _guard = self.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             match self.try_assign(name, project, author).await {
-                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+                Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
                 result => return result,
             }
         }
@@ -47,14 +47,14 @@ impl Editor {
         if settings.owner == owner {
             return Ok(stored.version);
         }
-        let former = std::mem::replace(&mut settings.owner, owner);
-        let former = former.filter(|former| Some(former.project.as_str()) != project);
-        if former.is_some() {
+        let former_owner = std::mem::replace(&mut settings.owner, owner);
+        let former_owner = former_owner.filter(|former_owner| Some(former_owner.project.as_str()) != project);
+        if former_owner.is_some() {
             revoke_keys(&mut settings);
         }
         let (zone, mut commit) = settings::plan_change(name, stored, &settings, version, author)?;
-        if let Some(former) = former {
-            let key = keys::account(&former.project);
+        if let Some(former_owner) = former_owner {
+            let key = keys::account(&former_owner.project);
             let (mut account, version) = self.read::<Account>(&key).await?;
             account.zones.remove(&zone.name);
             plan::replace(&mut commit, key, version, &account)?;
@@ -64,7 +64,7 @@ impl Editor {
             let key = keys::account(project);
             let (mut account, version) = self.read::<Account>(&key).await?;
             if account.is_closed {
-                return Err(closed());
+                return Err(project_closed());
             }
             account.zones.insert(zone.name, size);
             account.raise_limits_to_usage();

@@ -1,7 +1,7 @@
 //! Reserves the host names of load balancers against other projects' zones.
 //!
-//! No commit spans two services. FiberLB claims a name here before it stores the name, and regularly reports all
-//! names in use. A claim that it never reports expires.
+//! No commit spans two services. FiberLB claims a name here before it stores the name, and regularly reports
+//! all names in use. A claim that it never reports expires.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,9 @@ use photon_projects::domains::normalize;
 use photon_records::scan_all;
 
 use super::{
-    ATTEMPTS_MAX, EditError, Editor, commit_of, give_way,
+    ATTEMPTS_MAX, EditError, Editor, back_off,
     names::{check_grant, denied, wildcard_covers},
+    new_commit,
 };
 use crate::{
     metadata::{
@@ -21,7 +22,7 @@ use crate::{
     plan,
 };
 
-/// Names of one project. They fit into one record.
+/// Maximum number of host names per project, so that they fit in one record.
 pub(crate) const HOST_NAMES_MAX: usize = 2_000;
 const CLAIM_LIFETIME_S: u64 = 120;
 
@@ -39,10 +40,10 @@ impl Editor {
         names: &[String],
         now_s: u64,
     ) -> Result<(), EditError> {
-        let _turn = self.project_locks.lock(Some(project)).await;
+        let _guard = self.project_locks.lock(Some(project)).await;
         for attempt in 1..ATTEMPTS_MAX {
             match self.try_claim(project, names, now_s).await {
-                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
+                Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
                 result => return result,
             }
         }
@@ -53,7 +54,7 @@ impl Editor {
         let grants = self.grants().await?;
         let key = keys::hosts(project);
         let (mut hosts, version) = self.read::<HostNames>(&key).await?;
-        let mut commit = commit_of(Vec::new(), Vec::new());
+        let mut commit = new_commit(Vec::new(), Vec::new());
         for name in names {
             check_grant(&grants, project, name)?;
             if grants.owner(name).is_none() {
@@ -63,15 +64,16 @@ impl Editor {
             }
         }
         if hosts.names.len() > HOST_NAMES_MAX {
-            let what = format!("a project with {HOST_NAMES_MAX} host names needs a domain grant for more");
-            return Err(StoreError::NoSpace { what }.into());
+            let message = format!("a project with {HOST_NAMES_MAX} host names needs a domain grant for more");
+            return Err(StoreError::NoSpace { what: message }.into());
         }
         plan::replace(&mut commit, key, version, &hosts)?;
         self.commit(commit).await?;
         Ok(())
     }
 
-    /// The operator's zones do not count: they hold the names of any project's sites.
+    /// Rejects a host name that overlaps another project's zone. The operator's zones do not count, since
+    /// they may hold any project's host names.
     async fn check_host(&self, project: &str, name: &str) -> Result<(), EditError> {
         let owner = self.enclosing(name).await?.and_then(|zone| zone.owner);
         if owner.is_some_and(|owner| owner.project != project) {
@@ -105,7 +107,7 @@ impl Editor {
                 continue;
             }
             match self.set_project_hosts(&project, names, now_s).await {
-                // A claim came first. The next report corrects this project, and the others need not wait.
+                // A concurrent claim won. The next report corrects this project, so continue with the others.
                 Err(EditError::Store(StoreError::Conflict(_))) => {}
                 result => result?,
             }
@@ -122,7 +124,9 @@ impl Editor {
         let key = keys::hosts(project);
         let (before, version) = self.read::<HostNames>(&key).await?;
         let mut hosts = before.clone();
-        hosts.names.retain(|name, at_s| names.contains(name) || at_s.abs_diff(now_s) < CLAIM_LIFETIME_S);
+        hosts.names.retain(|name, claimed_at_s| {
+            names.contains(name) || claimed_at_s.abs_diff(now_s) < CLAIM_LIFETIME_S
+        });
         for name in names {
             if hosts.names.len() < HOST_NAMES_MAX {
                 hosts.names.entry(name).or_default();
@@ -131,7 +135,7 @@ impl Editor {
         if hosts != before {
             let compare = plan::compare(key.clone(), version);
             let write = if hosts.names.is_empty() { Write::Delete { key } } else { plan::put(key, &hosts)? };
-            self.commit(commit_of(vec![compare], vec![write])).await?;
+            self.commit(new_commit(vec![compare], vec![write])).await?;
         }
         Ok(())
     }

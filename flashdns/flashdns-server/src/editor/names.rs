@@ -16,17 +16,17 @@ use crate::{
     plan, text,
 };
 
-/// Names of the cloud itself, of hosts and of addresses. A project needs a grant for them.
+/// Suffixes reserved for the cloud itself, local hosts and reverse lookups. A project needs a grant for them.
 const RESERVED: [&str; 4] = ["internal", "local", "localhost", "arpa"];
 
 /// The closest zone at or above a name.
-pub(super) struct Enclosing {
-    /// Normalized.
+pub(super) struct EnclosingZone {
+    /// The normalized zone name.
     name: String,
     pub(super) owner: Option<Owner>,
 }
 
-impl Enclosing {
+impl EnclosingZone {
     pub(super) fn belongs_to(&self, project: &str) -> bool {
         self.owner.as_ref().is_some_and(|owner| owner.project == project)
     }
@@ -37,11 +37,12 @@ impl Enclosing {
     }
 }
 
-/// The message never names the other project.
+/// Builds an ownership error. Its message never names the other project.
 pub(super) fn denied(name: &str, reason: &str) -> EditError {
     let name = normalize(name);
-    let what = format!("{name} {reason}; an operator decides who owns a name, with: photon dns domain grant");
-    StoreError::Denied { what }.into()
+    let message =
+        format!("{name} {reason}; an operator decides who owns a name, with: photon dns domain grant");
+    StoreError::Denied { what: message }.into()
 }
 
 pub(super) fn check_grant(grants: &DomainGrants, project: &str, name: &str) -> Result<(), EditError> {
@@ -76,19 +77,19 @@ impl Editor {
         check_grant(&grants, project, &name)?;
         self.fence(&name, commit).await?;
         let is_approved = match (grants.owner(&name), self.enclosing(&name).await?) {
-            (_, Some(above)) if above.name == name => {
+            (_, Some(parent_zone)) if parent_zone.name == name => {
                 return Err(EditError::ZoneExists { zone: zone.to_owned() });
             }
             _ if self.member_project().is_none() => true,
-            (grant, Some(above)) if !above.belongs_to(project) => {
-                if grant.is_none_or(|grant| above.is_below(grant)) {
+            (grant, Some(parent_zone)) if !parent_zone.belongs_to(project) => {
+                if grant.is_none_or(|grant| parent_zone.is_below(grant)) {
                     return Err(denied(&name, "is in a zone of the operator or of another project"));
                 }
                 self.check_grants_below(&grants, project, &name).await?;
                 true
             }
             (Some(_), _) => true,
-            (None, Some(above)) => above.owner.is_some_and(|owner| owner.is_approved),
+            (None, Some(parent_zone)) => parent_zone.owner.is_some_and(|owner| owner.is_approved),
             (None, None) => {
                 self.check_first_use(&grants, project, &name).await?;
                 false
@@ -112,11 +113,11 @@ impl Editor {
         if self.contains_foreign_zone(project, name).await? {
             return Err(denied(name, "contains a zone of the operator or of another project"));
         }
-        // A name such as `_acme-challenge.www` speaks for the host above it (RFC 8552).
+        // An underscored name such as `_acme-challenge.www` applies to the host above it (RFC 8552).
         let subject = suffixes(name).find(|suffix| !suffix.starts_with('_')).unwrap_or(name);
-        for (other, hosts) in self.host_names().await? {
+        for (other_project, hosts) in self.host_names().await? {
             let overlaps = |host: &String| is_within(host, subject) || wildcard_covers(host, subject);
-            if other != project && hosts.names.keys().any(overlaps) {
+            if other_project != project && hosts.names.keys().any(overlaps) {
                 return Err(denied(name, "contains a host name of another project"));
             }
         }
@@ -125,10 +126,11 @@ impl Editor {
 
     async fn contains_foreign_zone(&self, project: &str, name: &str) -> Result<bool, EditError> {
         let key_of = |name: &str| text::zone_name(name).map(|name| name.key()).unwrap_or_default();
-        let ending = key_of(name).replace(keys::ZONES, ".");
-        let all = scan_keys(&self.store, Scan::under(keys::ZONES)).await?;
-        let own: Vec<String> = self.account(project).await?.zones.keys().map(|name| key_of(name)).collect();
-        Ok(all.iter().any(|key| key.ends_with(&ending) && !own.contains(key)))
+        let key_suffix = key_of(name).replace(keys::ZONES, ".");
+        let all_keys = scan_keys(&self.store, Scan::under(keys::ZONES)).await?;
+        let own_keys: Vec<String> =
+            self.account(project).await?.zones.keys().map(|name| key_of(name)).collect();
+        Ok(all_keys.iter().any(|key| key.ends_with(&key_suffix) && !own_keys.contains(key)))
     }
 
     /// Refuses a member's record sets that would answer for names in another project's grant.
@@ -139,8 +141,8 @@ impl Editor {
         for set in sets {
             check_grant(&grants, project, &set.name)?;
             let is_delegation = set.rtype == "NS" && !set.name.eq_ignore_ascii_case(zone);
-            let redirected = (is_delegation || set.rtype == "DNAME").then_some(set.name.as_str());
-            if has_foreign_grants && let Some(subtree) = set.name.strip_prefix("*.").or(redirected) {
+            let redirected_subtree = (is_delegation || set.rtype == "DNAME").then_some(set.name.as_str());
+            if has_foreign_grants && let Some(subtree) = set.name.strip_prefix("*.").or(redirected_subtree) {
                 self.check_grants_below(&grants, project, subtree).await?;
             }
         }
@@ -164,12 +166,12 @@ impl Editor {
     }
 
     /// The closest zone of any owner that contains a normalized name.
-    pub(super) async fn enclosing(&self, name: &str) -> Result<Option<Enclosing>, EditError> {
+    pub(super) async fn enclosing(&self, name: &str) -> Result<Option<EnclosingZone>, EditError> {
         let candidates: Vec<_> = suffixes(name).filter_map(|suffix| text::zone_name(suffix).ok()).collect();
         for candidate in candidates {
             if let Some(stored) = self.find_any(&candidate).await? {
                 let owner = self.owner(&stored.zone).await?;
-                return Ok(Some(Enclosing { name: normalize(&candidate.text), owner }));
+                return Ok(Some(EnclosingZone { name: normalize(&candidate.text), owner }));
             }
         }
         Ok(None)

@@ -1,8 +1,9 @@
-//! Reads and changes a zone's settings. A change increments the serial, because it can change the signed records.
+//! Reads and changes a zone's settings. A change increments the serial, because it can change the signed
+//! records.
 
 use metadata_store::{Commit, MetadataStore as _, StoreError, Version};
 
-use super::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, commit_of, give_way};
+use super::{ATTEMPTS_MAX, EditError, Editor, Effect, Stored, ZoneName, back_off, new_commit};
 use crate::{
     metadata::{
         decode, keys,
@@ -18,20 +19,22 @@ impl Editor {
         self.read(&keys::settings(zone.zone.id)).await
     }
 
-    /// A zone with unreadable settings counts as the operator's, who can then still list and delete it.
+    /// Reads the zone's owner. A zone with unreadable settings counts as the operator's, who can then still
+    /// list and delete it.
     pub(crate) async fn owner(&self, zone: &ZoneRecord) -> Result<Option<Owner>, EditError> {
         let record = self.store.get(&keys::settings(zone.id), Version::ABSENT).await?;
         Ok(record.and_then(|record| decode::<Settings>(&record).ok()?.owner))
     }
 
-    /// Applies `change`, again after each conflict. Returns the new settings and the zone's version.
+    /// Applies `change` to the settings, retrying on conflict. Returns the new settings and the zone's
+    /// version.
     pub(crate) async fn change_settings<E: From<EditError>>(
         &self,
         name: &ZoneName,
         author: &Author,
         change: impl Fn(&mut Settings) -> Result<(), E>,
     ) -> Result<(Settings, Version), E> {
-        let _lock = self.queue(name).await;
+        let _lock = self.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let stored = self.zone(name).await?;
             let (before, version) = self.settings(&stored).await?;
@@ -42,8 +45,8 @@ impl Editor {
             }
             let (zone, commit) = plan_change(name, stored, &settings, version, author)?;
             match self.commit_zone(&zone, Effect::Changed { removed: &[], added: &[] }, commit).await {
-                Err(EditError::Store(StoreError::Conflict(_))) => give_way(attempt).await,
-                written => return Ok((settings, written?)),
+                Err(EditError::Store(StoreError::Conflict(_))) => back_off(attempt).await,
+                result => return Ok((settings, result?)),
             }
         }
         Err(EditError::Contended { zone: name.text.clone() }.into())
@@ -74,5 +77,5 @@ pub(super) fn plan_change(
     let compares = vec![plan::compare(name.key(), version), plan::compare(key.clone(), expected)];
     let writes =
         vec![plan::put(name.key(), &zone)?, plan::put(key, settings)?, plan::log_entry(&zone, &entry)?];
-    Ok((zone, commit_of(compares, writes)))
+    Ok((zone, new_commit(compares, writes)))
 }

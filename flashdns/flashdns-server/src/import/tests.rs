@@ -1,4 +1,5 @@
-//! Against the embedded store: whatever dies half-way, nothing is left behind, and nothing is taken that is in use.
+//! Imports against the embedded store: an interrupted one leaks no rows, and the sweeper never deletes live
+//! ones.
 
 use metadata_store::{Credentials, MetadataConfig};
 use tempfile::TempDir;
@@ -12,8 +13,8 @@ use crate::{
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
-async fn editor(folder: &TempDir) -> Editor {
-    let config = MetadataConfig { data_dir: Some(folder.path().to_owned()), ..MetadataConfig::default() };
+async fn editor(dir: &TempDir) -> Editor {
+    let config = MetadataConfig { data_dir: Some(dir.path().to_owned()), ..MetadataConfig::default() };
     let backend = metadata_store::open(&config, NAMESPACE, Credentials::default()).await.unwrap();
     Editor::new(ServiceStore::over(backend))
 }
@@ -31,13 +32,14 @@ fn file(hosts: usize) -> ZoneFile {
     for host in 0..hosts {
         text.push_str(&format!("h{host} 60 IN A 192.0.2.1\n"));
     }
-    let file = text::FileToRead { file: text.into(), ..text::FileToRead::default() };
+    let file = text::ImportInput { file: text.into(), ..text::ImportInput::default() };
     text::zone_file(&name(), &file).unwrap().0
 }
 
-/// How many keys there are under `prefix`.
+/// Counts the keys under `prefix`.
 async fn count(editor: &Editor, prefix: &str) -> usize {
-    let (mut count, mut token) = (0, None);
+    let mut count = 0;
+    let mut token = None;
     loop {
         let page = editor.store().scan(prefix, 1000, token.as_ref()).await.unwrap();
         count += page.records.len();
@@ -49,51 +51,53 @@ async fn count(editor: &Editor, prefix: &str) -> usize {
 }
 
 #[tokio::test]
-async fn import_that_died_is_collected_and_the_zone_is_left_alone() {
-    let folder = TempDir::new().unwrap();
-    let editor = editor(&folder).await;
+async fn abandoned_import_is_collected_and_zone_is_unchanged() {
+    let dir = TempDir::new().unwrap();
+    let editor = editor(&dir).await;
     import(&editor, &name(), &file(3), &author(NOW_MS), &Progress::default()).await.unwrap();
     let before = count(&editor, PREFIX).await;
-    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
+    let mut generation = begin_generation(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(1200), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS - 1).await.unwrap();
-    assert_eq!(count(&editor, PREFIX).await, before + 1202, "it may still be under way");
+    assert_eq!(count(&editor, PREFIX).await, before + 1202, "the import has not expired yet");
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
     assert_eq!(count(&editor, PREFIX).await, before);
 }
 
 #[tokio::test]
-async fn import_that_is_too_late_changes_nothing() {
-    let folder = TempDir::new().unwrap();
-    let editor = editor(&folder).await;
+async fn expired_import_cannot_commit() {
+    let dir = TempDir::new().unwrap();
+    let editor = editor(&dir).await;
     let before = import(&editor, &name(), &file(3), &author(NOW_MS), &Progress::default()).await.unwrap();
-    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
+    let mut generation = begin_generation(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
-    let stored = super::before(&editor, &name(), false).await.unwrap();
-    let (_, late) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
-    assert!(matches!(editor.commit(late).await, Err(StoreError::Conflict(_))));
-    let told = still_ours(&editor, &name(), &generation).await;
-    assert!(matches!(told, Err(EditError::ImportExpired { .. })), "{told:?}");
+    let stored = super::read_previous(&editor, &name(), false).await.unwrap();
+    let (_, late_commit) =
+        plan_cutover(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
+    assert!(matches!(editor.commit(late_commit).await, Err(StoreError::Conflict(_))));
+    let result = check_not_expired(&editor, &name(), &generation).await;
+    assert!(matches!(result, Err(EditError::ImportExpired { .. })), "{result:?}");
     assert_eq!(editor.zone(&name()).await.unwrap().version, before.version);
 }
 
 #[tokio::test]
-async fn import_that_takes_long_keeps_its_rows() {
-    let folder = TempDir::new().unwrap();
-    let editor = editor(&folder).await;
-    let mut generation = announce(&editor, &name(), &author(NOW_MS)).await.unwrap();
+async fn renewed_import_keeps_its_rows() {
+    let dir = TempDir::new().unwrap();
+    let editor = editor(&dir).await;
+    let mut generation = begin_generation(&editor, &name(), &author(NOW_MS)).await.unwrap();
     write_rows(&editor, &mut generation, &file(5), &Progress::default()).await.unwrap();
     renew(&editor, &mut generation).await.unwrap();
     sweep::pass(editor.store(), NOW_MS + EXPIRES_MS).await.unwrap();
-    let stored = before(&editor, &name(), false).await.unwrap();
-    let (_, commit) = flip(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
+    let stored = read_previous(&editor, &name(), false).await.unwrap();
+    let (_, commit) =
+        plan_cutover(&editor, &name(), &file(5), &author(NOW_MS), &generation, &stored).await.unwrap();
     editor.commit(commit).await.unwrap();
     assert_eq!(count(&editor, &keys::rows(generation.root)).await, 6);
 }
 
 #[test]
-fn rows_are_cut_into_commits_that_the_store_takes() {
+fn batches_respect_commit_limits() {
     let rows: Vec<usize> = batches(Id::random(), &file(1200)).map(|batch| batch.unwrap().len()).collect();
     assert_eq!(rows, [ROWS_MAX, ROWS_MAX, 201]);
     let mut large = file(3);
@@ -105,9 +109,9 @@ fn rows_are_cut_into_commits_that_the_store_takes() {
 }
 
 #[tokio::test]
-async fn replaced_rows_and_deleted_zones_leave_nothing_behind() {
-    let folder = TempDir::new().unwrap();
-    let editor = editor(&folder).await;
+async fn replaced_rows_and_deleted_zones_are_collected() {
+    let dir = TempDir::new().unwrap();
+    let editor = editor(&dir).await;
     import(&editor, &name(), &file(700), &author(NOW_MS), &Progress::default()).await.unwrap();
     let imported = import(&editor, &name(), &file(2), &author(NOW_MS), &Progress::default()).await.unwrap();
     sweep::pass(editor.store(), NOW_MS).await.unwrap();
@@ -118,13 +122,13 @@ async fn replaced_rows_and_deleted_zones_leave_nothing_behind() {
     assert_eq!(count(&editor, PREFIX).await, 0);
 }
 
-/// Editors of two processes know nothing of each other; only the store is between them.
+/// The two editors share only the store, like those of two processes.
 #[tokio::test(flavor = "multi_thread")]
 async fn writers_in_two_processes_never_share_a_serial() {
-    let folder = TempDir::new().unwrap();
-    let first = editor(&folder).await;
+    let dir = TempDir::new().unwrap();
+    let first = editor(&dir).await;
     let second = Editor::new(first.store().clone());
-    let begun =
+    let initial_serial =
         import(&first, &name(), &file(0), &author(NOW_MS), &Progress::default()).await.unwrap().zone.serial;
     let write = |editor: Editor, writer: u8| async move {
         let mut serials = Vec::new();
@@ -138,25 +142,26 @@ async fn writers_in_two_processes_never_share_a_serial() {
         }
         serials
     };
-    let (mut all, other) = tokio::join!(write(first.clone(), 1), write(second, 2));
-    all.extend(other);
-    all.sort_unstable();
-    assert_eq!(all, (begun + 1..=begun + 40).collect::<Vec<_>>());
-    assert_eq!(count(&first, &keys::log(first.zone(&name()).await.unwrap().zone.id)).await, 41);
+    let (mut all_serials, other_serials) = tokio::join!(write(first.clone(), 1), write(second, 2));
+    all_serials.extend(other_serials);
+    all_serials.sort_unstable();
+    assert_eq!(all_serials, (initial_serial + 1..=initial_serial + 40).collect::<Vec<_>>());
+    let zone_id = first.zone(&name()).await.unwrap().zone.id;
+    assert_eq!(count(&first, &keys::log(zone_id)).await, 41);
 }
 
 #[tokio::test]
 async fn zone_keeps_its_own_soa_and_name_servers() {
-    let folder = TempDir::new().unwrap();
-    let editor = editor(&folder).await;
+    let dir = TempDir::new().unwrap();
+    let editor = editor(&dir).await;
     let progress = Progress::default();
     let before = import(&editor, &name(), &file(3), &author(NOW_MS), &progress).await.unwrap().zone;
     let servers = editor.name_servers(&name(), &before).await.unwrap();
-    let mut moved = file(2);
-    moved.soa.primary = "elsewhere.".to_owned();
-    moved.sets.retain(|(_, set)| set.rtype != "NS");
-    moved.keeps_apex = true;
-    let after = import(&editor, &name(), &moved, &author(NOW_MS), &progress).await.unwrap().zone;
+    let mut new_file = file(2);
+    new_file.soa.primary = "elsewhere.".to_owned();
+    new_file.sets.retain(|(_, set)| set.rtype != "NS");
+    new_file.keeps_apex = true;
+    let after = import(&editor, &name(), &new_file, &author(NOW_MS), &progress).await.unwrap().zone;
     assert_eq!((after.soa.clone(), after.serial, after.record_sets), (before.soa, before.serial + 1, 4));
     assert_eq!(editor.name_servers(&name(), &after).await.unwrap(), servers);
     assert_eq!(progress.now().1, 2);

@@ -1,7 +1,7 @@
 //! The publisher: puts compiled zones into the catalog, after signing those that have DNSSEC.
 //!
-//! Signing runs on blocking threads, one job per zone, and covers all changes since the last job. Until it succeeds, the
-//! previous version is served: a zone is never served partly signed.
+//! Signing runs on blocking threads, one job per zone, and covers all changes since the last job. Until it
+//! succeeds, the previous version is served: a zone is never served partly signed.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,7 +11,7 @@ use std::{
 use flashdns_core::{Catalog, Name, Zone};
 use tokio::task::{self, JoinError, JoinSet};
 
-use super::state::{State, Touched};
+use super::state::{State, ZoneUpdates};
 use crate::{
     directory::{Directory, ServedZone, ZoneVersion},
     dnssec,
@@ -21,11 +21,11 @@ use crate::{
     serving_status::{ServingStatus, ZoneStatus},
 };
 
-/// Zones that are signed at a time.
+/// Maximum number of concurrent signing jobs.
 const JOBS_MAX: usize = 4;
 
 /// A finished signing job.
-pub(super) type Signed = Result<(task::Id, anyhow::Result<Zone>), JoinError>;
+pub(super) type SigningResult = Result<(task::Id, anyhow::Result<Zone>), JoinError>;
 
 #[derive(Debug, Default)]
 struct Entry {
@@ -34,15 +34,16 @@ struct Entry {
     served: Option<Arc<ServedZone>>,
     /// The next version to sign.
     pending: Option<ZoneVersion>,
-    /// The job whose result is wanted, and its input.
+    /// The current signing job and its input. Results of older jobs are ignored.
     job: Option<(task::Id, ZoneVersion)>,
     error: Option<String>,
 }
 
 impl Entry {
     fn serve(&mut self, version: ZoneVersion, unsigned: Option<Arc<Zone>>) {
-        let before = self.served.as_deref().filter(|before| before.current.record.id == version.record.id);
-        self.served = Some(Arc::new(ServedZone::new(version, unsigned, before)));
+        let previous =
+            self.served.as_deref().filter(|previous| previous.current.record.id == version.record.id);
+        self.served = Some(Arc::new(ServedZone::new(version, unsigned, previous)));
         self.error = None;
     }
 
@@ -119,16 +120,17 @@ impl Publisher {
         self.publish(self.entries.keys().cloned().collect(), Vec::new());
     }
 
-    /// Takes over a complete list of zones.
+    /// Replaces all zones with those of a complete listing.
     pub(super) fn replace(&mut self, state: &State) {
         let mut touched: BTreeMap<_, _> = self.entries.keys().map(|key| (key.clone(), None)).collect();
         touched.extend(state.statuses());
         self.update(state, touched.into_iter().collect());
     }
 
-    /// Takes over the zones that changed.
-    pub(super) fn update(&mut self, state: &State, touched: Touched) {
-        let (mut keys, mut removed) = (Vec::new(), Vec::new());
+    /// Publishes the changed zones, or queues them for signing.
+    pub(super) fn update(&mut self, state: &State, touched: ZoneUpdates) {
+        let mut keys = Vec::new();
+        let mut removed = Vec::new();
         for (key, status) in touched {
             match status {
                 Some(status) => self.accept(&key, status, state.zone(&key)),
@@ -148,7 +150,8 @@ impl Publisher {
         entry.status = status;
         let Some(version) = version else { return };
         if version.settings.dnssec.is_none() {
-            (entry.pending, entry.job) = (None, None);
+            entry.pending = None;
+            entry.job = None;
             return entry.serve(version, None);
         }
         if entry.pending.replace(version).is_none() && entry.job.is_none() {
@@ -166,8 +169,9 @@ impl Publisher {
             };
             let Some(version) = entry.pending.take() else { continue };
             let Some(keys) = version.settings.dnssec.clone() else { continue };
-            let (secrets, zone, served) =
-                (self.secrets.clone(), Arc::clone(&version.zone), entry.served.clone());
+            let secrets = self.secrets.clone();
+            let zone = Arc::clone(&version.zone);
+            let served = entry.served.clone();
             let id = self
                 .jobs
                 .spawn_blocking(move || dnssec::sign(&secrets, &zone, &keys, served.as_deref()))
@@ -178,12 +182,12 @@ impl Publisher {
     }
 
     /// The next finished job; `None` if none is running.
-    pub(super) async fn signed(&mut self) -> Option<Signed> {
+    pub(super) async fn next_signed(&mut self) -> Option<SigningResult> {
         self.jobs.join_next_with_id().await
     }
 
-    pub(super) fn finish(&mut self, signed: Signed) {
-        let (id, result) = signed.unwrap_or_else(|error| (error.id(), Err(error.into())));
+    pub(super) fn finish(&mut self, job_result: SigningResult) {
+        let (id, result) = job_result.unwrap_or_else(|error| (error.id(), Err(error.into())));
         let key = self.job_keys.extract_if(.., |(job, _)| *job == id).next();
         if let Some((_, key)) = key
             && let Some(entry) = self.entries.get_mut(&key)
@@ -207,7 +211,8 @@ impl Publisher {
         self.start_jobs();
     }
 
-    /// Updates the catalog first, so that neither a NOTIFY nor a status announces a version before it is answered.
+    /// Updates the catalog first, so that neither a NOTIFY nor a status announces a version before it is
+    /// served.
     fn publish(&mut self, keys: Vec<String>, removed: Vec<Name>) {
         let served = || keys.iter().filter_map(|key| self.entries.get(key)?.served.as_ref());
         for name in removed {
@@ -224,7 +229,7 @@ impl Publisher {
             self.directory.set(zone.current.zone.name().clone(), Some(Arc::clone(zone)));
         }
         self.status
-            .note_zones(keys.iter().map(|key| (key.clone(), self.entries.get(key).map(Entry::status))));
+            .update_zones(keys.iter().map(|key| (key.clone(), self.entries.get(key).map(Entry::status))));
     }
 
     /// The served zones, for a checkpoint.

@@ -1,7 +1,7 @@
-//! One zone as it is served: its record, its compiled form, and what of it could not be compiled.
+//! The state of one served zone: its record, its compiled form, and the record sets that failed to compile.
 //!
-//! Every change is taken as far as it can be: a record set that the data plane refuses is left out and named in
-//! the zone's condition, and all others are served, so one bad row never holds back the rest of a zone.
+//! A record set that the data plane rejects is skipped and named in the zone's condition. All others are
+//! served, so one bad row never blocks the rest of a zone.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,34 +20,40 @@ use crate::{
     text,
 };
 
-/// A zone with what is served of it.
+/// A zone record and its compiled form.
 #[derive(Debug)]
 pub(super) struct ZoneState {
     record: ZoneRecord,
     version: Version,
-    /// `None`: not even its start of authority can be served.
+    /// `None` if the zone's name or SOA cannot be compiled.
     zone: Option<Arc<Zone>>,
-    /// Why the zone's record is not served as it is.
+    /// The reason why the latest zone record cannot be served.
     problem: Option<String>,
-    /// Record sets that the data plane refuses, with the reason.
-    refused: BTreeMap<(Vec<u8>, u16), String>,
-    merging: Option<Merging>,
+    /// Record sets that the data plane rejected, with the reason.
+    rejected: BTreeMap<(Vec<u8>, u16), String>,
+    merging: Option<PendingMerge>,
 }
 
-/// A merge under way elsewhere.
+/// A merge that is running in the background.
 #[derive(Debug)]
-struct Merging {
-    /// What is being merged.
-    from: Arc<Zone>,
-    /// What came since.
-    since: Vec<Change>,
+struct PendingMerge {
+    /// The zone version being merged.
+    source: Arc<Zone>,
+    /// Changes applied since the merge started.
+    later_changes: Vec<Change>,
 }
 
 impl ZoneState {
     /// Compiles the zone from its record and rows.
     pub(super) fn compile(record: ZoneRecord, version: Version, rows: Vec<RrSet>) -> ZoneState {
-        let mut state =
-            ZoneState { record, version, zone: None, problem: None, refused: BTreeMap::new(), merging: None };
+        let mut state = ZoneState {
+            record,
+            version,
+            zone: None,
+            problem: None,
+            rejected: BTreeMap::new(),
+            merging: None,
+        };
         let rows: Vec<RrSet> = rows.into_iter().filter(|row| row.rtype != rtype::SOA).collect();
         if let Err(problem) = state.try_compile(rows) {
             state.fail(problem);
@@ -70,10 +76,12 @@ impl ZoneState {
         Ok(())
     }
 
-    /// The zone's next record, of the same generation; the change that it is for what is served.
+    /// Stores a new zone record of the same generation, and returns the SOA change to apply.
     pub(super) fn update(&mut self, record: ZoneRecord, version: Version) -> Option<Change> {
         let soa = soa(&record);
-        (self.record, self.version, self.problem) = (record, version, None);
+        self.record = record;
+        self.version = version;
+        self.problem = None;
         match soa {
             Ok(set) => Some(Change::Put(set)),
             Err(problem) => {
@@ -83,45 +91,46 @@ impl ZoneState {
         }
     }
 
-    /// Notes why the zone's record is not served as it is.
+    /// Records why the latest zone record cannot be served.
     pub(super) fn fail(&mut self, problem: String) {
         self.problem = Some(problem);
     }
 
-    /// Takes changes over, all at once as far as readers can see.
+    /// Applies `changes`. Readers see them all at once.
     pub(super) fn change(&mut self, changes: Vec<Change>) {
         for change in &changes {
-            self.refused.remove(&(change.owner().to_lowercase().as_wire().to_vec(), change.rtype()));
+            self.rejected.remove(&(change.owner().to_lowercase().as_wire().to_vec(), change.rtype()));
         }
         if let Some(zone) = &self.zone {
-            let next = apply(Arc::clone(zone), &changes, &mut self.refused);
+            let next = apply(Arc::clone(zone), &changes, &mut self.rejected);
             self.zone = Some(next);
         }
         if let Some(merging) = &mut self.merging {
-            merging.since.extend(changes);
+            merging.later_changes.extend(changes);
         }
     }
 
-    /// What is to be merged, when it is time for that.
+    /// Returns the zone to merge, if its overlay has grown large enough.
     pub(super) fn begin_merge(&mut self) -> Option<Arc<Zone>> {
         let zone = self.zone.as_ref()?;
         if zone.needs_merge() { self.force_merge() } else { None }
     }
 
-    /// What is to be merged, unless that is under way.
+    /// Returns the zone to merge, unless a merge is already running.
     pub(super) fn force_merge(&mut self) -> Option<Arc<Zone>> {
         let zone = self.zone.as_ref().filter(|_| self.merging.is_none())?;
-        self.merging = Some(Merging { from: Arc::clone(zone), since: Vec::new() });
+        self.merging = Some(PendingMerge { source: Arc::clone(zone), later_changes: Vec::new() });
         Some(Arc::clone(zone))
     }
 
-    /// Takes what was merged from `from`; false when nobody waits for it any more.
-    pub(super) fn finish_merge(&mut self, from: &Arc<Zone>, merged: Zone) -> bool {
-        let Some(merging) = self.merging.take_if(|merging| Arc::ptr_eq(&merging.from, from)) else {
+    /// Installs the result of merging `source`. Returns false if that merge is obsolete.
+    pub(super) fn finish_merge(&mut self, source: &Arc<Zone>, merged: Zone) -> bool {
+        let Some(merging) = self.merging.take_if(|merging| Arc::ptr_eq(&merging.source, source)) else {
             return false;
         };
-        // What is refused was noted when it came, and some of it was put right since.
-        self.zone = Some(apply(Arc::new(merged), &merging.since, &mut BTreeMap::new()));
+        // Ignore rejections during the replay: they were recorded the first time, and some have been fixed
+        // since.
+        self.zone = Some(apply(Arc::new(merged), &merging.later_changes, &mut BTreeMap::new()));
         true
     }
 
@@ -149,31 +158,31 @@ impl ZoneState {
     }
 }
 
-/// `zone` after `changes`; those that it refuses are left out and noted.
-fn apply(zone: Arc<Zone>, changes: &[Change], refused: &mut BTreeMap<(Vec<u8>, u16), String>) -> Arc<Zone> {
+/// Applies `changes` to `zone`. Invalid ones are found by bisection, skipped and added to `rejected`.
+fn apply(zone: Arc<Zone>, changes: &[Change], rejected: &mut BTreeMap<(Vec<u8>, u16), String>) -> Arc<Zone> {
     match (zone.with_changes(changes), changes) {
         (Ok(zone), _) => Arc::new(zone),
         (Err(_), []) => zone,
-        // What could not be put is not there to be deleted either.
+        // If the delete is invalid, the set cannot have been added either.
         (Err(_), [Change::Delete { .. }]) => zone,
         (Err(error), [Change::Put(set)]) => {
             let key = (set.owner.to_lowercase().as_wire().to_vec(), set.rtype);
-            refused.insert(key, error.to_string());
+            rejected.insert(key, error.to_string());
             zone
         }
         (Err(_), changes) => {
             let (first, second) = changes.split_at(changes.len() / 2);
-            apply(apply(zone, first, refused), second, refused)
+            apply(apply(zone, first, rejected), second, rejected)
         }
     }
 }
 
-/// The start of authority as the data plane wants it.
+/// Builds the SOA record set for the data plane.
 fn soa(record: &ZoneRecord) -> Result<RrSet, String> {
     text::rrset(&plan::soa_set(record)).map_err(|error| error.to_string())
 }
 
-/// What is served of a zone, with its rows that cannot be read.
+/// Builds a zone's status. `unreadable` holds the errors of its undecodable rows.
 pub(super) fn status(state: &ZoneState, unreadable: Option<&BTreeMap<String, String>>) -> ZoneStatus {
     ZoneStatus {
         serial: state.zone.as_ref().map_or(0, |zone| zone.serial()),
@@ -181,26 +190,26 @@ pub(super) fn status(state: &ZoneState, unreadable: Option<&BTreeMap<String, Str
         awaits_first_signing: false,
         signatures_expire_s: None,
         problem: problem(state, unreadable),
-        lame: state.zone.as_ref().map(|zone| lame(zone)).unwrap_or_default(),
+        lame: state.zone.as_ref().map(|zone| lame_servers(zone)).unwrap_or_default(),
     }
 }
 
-/// The first thing that is wrong, and how much else is.
+/// Describes the zone's first problem, with the number of affected record sets.
 fn problem(state: &ZoneState, unreadable: Option<&BTreeMap<String, String>>) -> Option<String> {
     if let Some(problem) = &state.problem {
         return Some(problem.clone());
     }
-    let unreadable = unreadable.into_iter().flatten().map(|(key, why)| format!("{key}: {why}"));
-    let mut wrong = unreadable.chain(state.refused.values().cloned());
-    let first = wrong.next()?;
-    Some(match wrong.count() {
+    let unreadable = unreadable.into_iter().flatten().map(|(key, reason)| format!("{key}: {reason}"));
+    let mut problems = unreadable.chain(state.rejected.values().cloned());
+    let first = problems.next()?;
+    Some(match problems.count() {
         0 => format!("a record set is not served: {first}"),
         more => format!("{} record sets are not served, the first: {first}", more + 1),
     })
 }
 
-/// Name servers inside the zone that have no address there: nobody finds the zone by them.
-fn lame(zone: &Zone) -> Vec<String> {
+/// Returns the in-zone name servers that have no address record, and so cannot be reached.
+fn lame_servers(zone: &Zone) -> Vec<String> {
     let servers = zone.rrset(zone.name(), rtype::NS).map(|set| set.data).unwrap_or_default();
     let names = servers.iter().filter_map(|data| Name::from_wire(data).ok());
     let has_address =

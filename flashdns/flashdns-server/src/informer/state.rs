@@ -1,9 +1,9 @@
 //! The informer's state machine, which builds the catalog from records without I/O, clocks or locks.
 //!
-//! Rows may come before the zone that they belong to (an import writes them first) or after it was gone (the
-//! sweeper deletes them): rows of a generation that no zone names are only kept, not served, so what is served
-//! changes in the one revision that names them. A record that cannot be read changes nothing but the zone's
-//! condition; the zone keeps what it had.
+//! Rows can exist before their zone (an import writes them first) and after it (the sweeper deletes them
+//! later). Rows of a generation that no zone references are staged but not served, so they all go live in the
+//! revision that references them. An undecodable record only changes the zone's condition; the zone keeps its
+//! previous data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,11 +27,11 @@ use crate::{
     text,
 };
 
-/// Events, or rows of a generation that becomes live, from which a revision is too long for a task that others
-/// share a thread with.
+/// A revision with at least this many events and newly live rows takes too long to apply on an async worker
+/// thread.
 const HEAVY_ROWS: usize = 2000;
 
-/// Rows by key, as the data plane wants them.
+/// Parsed record sets by row key.
 type Rows = BTreeMap<String, RrSet>;
 
 /// Changes of record sets by the key of the zone that serves them.
@@ -44,61 +44,62 @@ pub(crate) struct State {
     zones: BTreeMap<String, ZoneState>,
     /// Zone key by the generation that it serves.
     live: BTreeMap<Id, String>,
-    /// Rows of generations that no zone names.
+    /// Rows of generations that no zone references.
     staged: BTreeMap<Id, Rows>,
-    /// Why rows cannot be read, by key.
+    /// Decoding errors by generation and row key.
     unreadable: BTreeMap<Id, BTreeMap<String, String>>,
-    /// Settings by key, or why they cannot be read.
+    /// Settings, or their decoding error, by key.
     settings: BTreeMap<String, Result<Arc<Settings>, String>>,
 }
 
-/// A list that is not complete yet. Nothing is compiled before it is, since no half of it may be served.
+/// An incomplete listing. Zones are compiled only when it is complete, since a partial listing must not be
+/// served.
 #[derive(Debug, Default)]
 pub(crate) struct Loading {
     state: State,
     zones: Vec<Record>,
 }
 
-/// A zone to be merged elsewhere: its overlay has grown.
+/// A background job that merges a zone's overlay into its base.
 #[derive(Debug)]
 pub(crate) struct Merge {
     key: String,
     zone: Arc<Zone>,
 }
 
-/// A zone as it was merged, to be handed back with [`State::finish_merge`].
+/// The result of a [`Merge`], to be passed to [`State::finish_merge`].
 #[derive(Debug)]
 pub(crate) struct Merged {
     key: String,
-    from: Arc<Zone>,
+    source: Arc<Zone>,
     zone: Zone,
 }
 
-/// What became of the zones that a revision touched; `None`: gone.
-pub(crate) type Touched = Vec<(String, Option<ZoneStatus>)>;
+/// The new status of each zone that a revision changed, by key. `None` means that the zone was deleted.
+pub(crate) type ZoneUpdates = Vec<(String, Option<ZoneStatus>)>;
 
 impl Merge {
-    /// Does the work, which is as long as the zone is large.
+    /// Merges the zone. The cost is proportional to its size.
     pub(crate) fn run(self) -> Merged {
         let zone = self.zone.merged();
-        Merged { key: self.key, from: self.zone, zone }
+        Merged { key: self.key, source: self.zone, zone }
     }
 }
 
 impl Loading {
-    /// Takes one record of the list.
+    /// Adds one record of the listing.
     pub(crate) fn add(&mut self, record: Record) {
         if record.key.starts_with(keys::ZONES) {
             self.zones.push(record);
         } else if record.key.starts_with(keys::SETTINGS) {
             self.state.put_settings(&record.key, Some(&record.value));
         } else if record.key.starts_with(keys::RECORD_SETS) {
-            let change = self.state.row(&record.key, Some(&record.value));
+            let change = self.state.apply_row(&record.key, Some(&record.value));
             debug_assert!(change.is_none(), "no generation is live before the list is complete");
         }
     }
 
-    /// The complete list, which is of `version`, as the state to go on from.
+    /// Compiles the completed listing into the state at `version`.
     pub(crate) fn finish(self, version: Version) -> State {
         let Loading { mut state, zones } = self;
         for record in zones {
@@ -111,7 +112,7 @@ impl Loading {
 }
 
 impl State {
-    /// What a checkpoint was made of.
+    /// Rebuilds the state from a checkpoint.
     pub(crate) fn restore(checkpoint: Checkpoint) -> State {
         let mut state = State { version: checkpoint.revision, ..State::default() };
         for SavedZone { record, version, sets, settings } in checkpoint.zones {
@@ -124,7 +125,7 @@ impl State {
         state
     }
 
-    /// The revision that this is of.
+    /// The store revision that the state reflects.
     pub(crate) fn version(&self) -> Version {
         self.version
     }
@@ -147,34 +148,34 @@ impl State {
     }
 
     /// The status of every zone.
-    pub(crate) fn statuses(&self) -> Touched {
+    pub(crate) fn statuses(&self) -> ZoneUpdates {
         self.statuses_of(self.zones.keys().cloned())
     }
 
     /// Whether applying this revision takes long.
     pub(crate) fn is_heavy(&self, revision: &Revision) -> bool {
-        let adopted = |Event { key, value, .. }: &Event| {
+        let activated_rows = |Event { key, value, .. }: &Event| {
             let value = value.as_ref().filter(|_| key.starts_with(keys::ZONES));
             let zone = value.and_then(|value| decode_value::<ZoneRecord>(key, value).ok());
             zone.and_then(|zone| self.staged.get(&zone.root)).map_or(0, BTreeMap::len)
         };
-        revision.events.iter().map(|event| 1 + adopted(event)).sum::<usize>() >= HEAVY_ROWS
+        revision.events.iter().map(|event| 1 + activated_rows(event)).sum::<usize>() >= HEAVY_ROWS
     }
 
-    /// Takes over one revision, whole.
-    pub(crate) fn apply(&mut self, revision: &Revision) -> Touched {
+    /// Applies one revision atomically.
+    pub(crate) fn apply(&mut self, revision: &Revision) -> ZoneUpdates {
         let mut changes = Changes::new();
-        let under = |prefix| revision.events.iter().filter(move |event| event.key.starts_with(prefix));
-        for Event { key, value, .. } in under(keys::RECORD_SETS) {
-            if let Some((zone, change)) = self.row(key, value.as_deref()) {
+        let events_under = |prefix| revision.events.iter().filter(move |event| event.key.starts_with(prefix));
+        for Event { key, value, .. } in events_under(keys::RECORD_SETS) {
+            if let Some((zone, change)) = self.apply_row(key, value.as_deref()) {
                 changes.entry(zone).or_default().extend(change);
             }
         }
-        for Event { key, value, .. } in under(keys::SETTINGS) {
+        for Event { key, value, .. } in events_under(keys::SETTINGS) {
             self.put_settings(key, value.as_deref());
         }
         let mut touched = BTreeSet::new();
-        for Event { key, value, .. } in under(keys::ZONES) {
+        for Event { key, value, .. } in events_under(keys::ZONES) {
             touched.insert(key.clone());
             match value {
                 Some(value) => self.put_zone(key, value, revision.version, &mut changes),
@@ -191,9 +192,8 @@ impl State {
         self.statuses_of(touched)
     }
 
-    /// Zones whose overlay has grown so much that they should be merged. Each is handed out once, until it is
-    /// handed back.
-    pub(crate) fn begin_merges(&mut self, touched: &Touched) -> Vec<Merge> {
+    /// Returns merge jobs for the touched zones whose overlay is large. A zone has at most one job at a time.
+    pub(crate) fn begin_merges(&mut self, touched: &ZoneUpdates) -> Vec<Merge> {
         let mut merges = Vec::new();
         for (key, _) in touched {
             let zone = self.zones.get_mut(key).and_then(ZoneState::begin_merge);
@@ -202,24 +202,25 @@ impl State {
         merges
     }
 
-    /// Takes a merged zone back, with what changed meanwhile put over it.
-    pub(crate) fn finish_merge(&mut self, merged: Merged) -> Touched {
-        let Merged { key, from, zone } = merged;
-        let is_current = self.zones.get_mut(&key).is_some_and(|state| state.finish_merge(&from, zone));
+    /// Installs a merged zone, replaying the changes made during the merge.
+    pub(crate) fn finish_merge(&mut self, merged: Merged) -> ZoneUpdates {
+        let Merged { key, source, zone } = merged;
+        let is_current = self.zones.get_mut(&key).is_some_and(|state| state.finish_merge(&source, zone));
         self.statuses_of(is_current.then_some(key))
     }
 
-    /// Notes one row; the change that it is for the zone which serves it, if one does.
-    fn row(&mut self, key: &str, value: Option<&[u8]>) -> Option<(String, Option<Change>)> {
+    /// Processes a row event. For a live generation, returns the zone's key and the change; otherwise stages
+    /// the row.
+    fn apply_row(&mut self, key: &str, value: Option<&[u8]>) -> Option<(String, Option<Change>)> {
         let Some(keys::RowKey { root, owner, mnemonic }) = keys::parse_row(key) else {
             tracing::warn!(key, "skipping an invalid record set key");
             return None;
         };
-        let change = change_of(key, &owner, mnemonic, value);
+        let change = row_to_change(key, &owner, mnemonic, value);
         let unreadable = self.unreadable.entry(root).or_default();
         match &change {
             Ok(_) => unreadable.remove(key),
-            Err(why) => unreadable.insert(key.to_owned(), why.clone()),
+            Err(reason) => unreadable.insert(key.to_owned(), reason.clone()),
         };
         if unreadable.is_empty() {
             self.unreadable.remove(&root);
@@ -246,10 +247,10 @@ impl State {
     fn put_zone(&mut self, key: &str, value: &[u8], version: Version, changes: &mut Changes) {
         let zone = match read_zone(key, value) {
             Ok(zone) => zone,
-            Err(why) => return self.unreadable_zone(key, &why),
+            Err(reason) => return self.unreadable_zone(key, &reason),
         };
-        if let Some(known) = self.zones.get_mut(key).filter(|known| known.root() == zone.root) {
-            let soa = known.update(zone, version);
+        if let Some(existing) = self.zones.get_mut(key).filter(|existing| existing.root() == zone.root) {
+            let soa = existing.update(zone, version);
             changes.entry(key.to_owned()).or_default().extend(soa);
             return;
         }
@@ -274,7 +275,7 @@ impl State {
         }
     }
 
-    fn statuses_of(&self, keys: impl IntoIterator<Item = String>) -> Touched {
+    fn statuses_of(&self, keys: impl IntoIterator<Item = String>) -> ZoneUpdates {
         keys.into_iter().map(|key| (key.clone(), self.status(&key))).collect()
     }
 
@@ -298,8 +299,8 @@ fn read_zone(key: &str, value: &[u8]) -> Result<ZoneRecord, String> {
     Ok(zone)
 }
 
-/// The change that a row is, or why it cannot be served.
-fn change_of(key: &str, owner: &[u8], mnemonic: &str, value: Option<&[u8]>) -> Result<Change, String> {
+/// Converts a row event to a zone change, or returns why the row cannot be served.
+fn row_to_change(key: &str, owner: &[u8], mnemonic: &str, value: Option<&[u8]>) -> Result<Change, String> {
     let Some(value) = value else {
         let owner = Name::from_wire(owner).map_err(|error| error.to_string())?;
         let rtype = text::type_number(mnemonic).map_err(|error| error.to_string())?;

@@ -9,29 +9,28 @@
 //! /flashdns/projects/{project id}              a project's usage and limits
 //! /flashdns/hosts/{project id}                 the host names of a project's load balancers
 //! /flashdns/fences/{hash}                      orders the first uses of overlapping names
-//! /flashdns/done/{zone id}/{idempotency id}    the answer to a change that its caller may ask for again
-//! /flashdns/owned/{service}                    the names whose address records another service keeps
-//! /flashdns/trash/{id}                         rows that belong to nothing, or will if nobody claims them
+//! /flashdns/done/{zone id}/{idempotency id}    the stored response to a change, for idempotent retries
+//! /flashdns/owned/{service}                    the names whose address records another service manages
+//! /flashdns/trash/{id}                         rows to be deleted unless an import claims them first
 //! ```
-//! An owner is written from the top label down (`example.www`), so that names below each other are beside each
-//! other. It is lower case, since names are equal without regard to case (RFC 4343); the case as given is in the
-//! record. Bytes other than letters, digits, `-`, `_` and `*` are escaped, so that no label passes for a
-//! separator, whatever is in it.
+//! An owner is written from the top label down (`example.www`), so that a subtree's keys are adjacent. It is
+//! lowercase, since names compare case-insensitively (RFC 4343); the record has the original case. Bytes
+//! other than letters, digits, `-`, `_` and `*` are escaped, so that a label cannot contain a separator.
 
 use super::records::Id;
 
-/// Everything of FlashDNS.
+/// Prefix of all FlashDNS keys.
 pub const PREFIX: &str = "/flashdns/";
-/// All zones.
+/// Prefix of the zone records.
 pub const ZONES: &str = "/flashdns/zones/";
-/// All record sets of all generations.
+/// Prefix of the record sets of all generations.
 pub const RECORD_SETS: &str = "/flashdns/rr/";
-/// All changes of all zones.
+/// Prefix of the change logs.
 pub const LOG: &str = "/flashdns/log/";
-/// All answers kept for repeats.
+/// Prefix of the responses stored for idempotent retries.
 pub const DONE: &str = "/flashdns/done/";
 
-/// All rows to be collected.
+/// Prefix of the trash records.
 pub const TRASH: &str = "/flashdns/trash/";
 
 /// Key of a zone by its name in wire form.
@@ -44,7 +43,7 @@ pub fn zone(apex: &[u8]) -> String {
     key
 }
 
-/// The settings of all zones.
+/// Prefix of the zone settings.
 pub const SETTINGS: &str = "/flashdns/settings/";
 
 /// Key of a zone's settings.
@@ -59,12 +58,12 @@ pub fn rows(root: Id) -> String {
 
 /// Prefix of the rows of one owner, given in wire form.
 pub fn owner(root: Id, owner: &[u8]) -> String {
-    format!("{RECORD_SETS}{root}/{}/", path_of(owner))
+    format!("{RECORD_SETS}{root}/{}/", owner_to_path(owner))
 }
 
 /// Key of one record set.
 pub fn record_set(root: Id, owner: &[u8], mnemonic: &str) -> String {
-    format!("{RECORD_SETS}{root}/{}/{mnemonic}", path_of(owner))
+    format!("{RECORD_SETS}{root}/{}/{mnemonic}", owner_to_path(owner))
 }
 
 /// Prefix of a zone's log.
@@ -77,42 +76,44 @@ pub fn change(zone: Id, sequence: u64) -> String {
     format!("{LOG}{zone}/{sequence:020}")
 }
 
-/// Prefix of the answers kept for a zone.
+/// Prefix of a zone's stored responses.
 pub fn answers(zone: Id) -> String {
     format!("{DONE}{zone}/")
 }
 
-/// Key of one answer kept for repeats.
+/// Key of the response stored for an idempotency ID.
 pub fn answer(zone: Id, idempotency_id: &str) -> String {
     let mut key = answers(zone);
     escape(idempotency_id.as_bytes(), &mut key);
     key
 }
 
-/// Key of a note about rows to be collected.
+/// Key of a trash record.
 pub fn trash(id: Id) -> String {
     format!("{TRASH}{id}")
 }
 
-/// What a row's key says.
+/// The parsed key of a record set row.
 #[derive(Debug, PartialEq, Eq)]
 pub struct RowKey<'a> {
-    /// The generation that it belongs to.
+    /// The row's generation.
     pub root: Id,
-    /// Its owner in wire form, lower case.
+    /// The owner in lowercase wire format.
     pub owner: Vec<u8>,
-    /// Its type.
+    /// The record type.
     pub mnemonic: &'a str,
 }
 
-/// Reads the key of a row; `None` when it is none.
+/// Parses a row key. Returns `None` if it is malformed.
 pub fn parse_row(key: &str) -> Option<RowKey<'_>> {
     let mut parts = key.strip_prefix(RECORD_SETS)?.split('/');
-    let (root, path, mnemonic) = (parts.next()?, parts.next()?, parts.next()?);
+    let root = parts.next()?;
+    let path = parts.next()?;
+    let mnemonic = parts.next()?;
     if parts.next().is_some() || mnemonic.is_empty() {
         return None;
     }
-    Some(RowKey { root: root.parse().ok()?, owner: owner_of(path)?, mnemonic })
+    Some(RowKey { root: root.parse().ok()?, owner: path_to_owner(path)?, mnemonic })
 }
 
 /// The key of the names that a service owns.
@@ -131,12 +132,12 @@ pub(crate) fn hosts(project: &str) -> String {
     format!("{HOSTS}{project}")
 }
 
-/// Inside the log's prefix, so that it is collected with the log.
+/// Key of a zone's history index. It is under the log's prefix, so that it is collected with the log.
 pub(crate) fn history(zone: Id) -> String {
     format!("{LOG}{zone}/retained")
 }
 
-/// One of 256 keys, which all fit into one commit.
+/// Key of a domain's fence. Domains are hashed onto 256 keys, which all fit in one commit.
 pub(crate) fn fence(domain: &str) -> String {
     format!("/flashdns/fences/{:02x}", crc32fast::hash(domain.as_bytes()) % 256)
 }
@@ -154,7 +155,7 @@ fn labels(mut wire: &[u8]) -> Vec<&[u8]> {
     labels
 }
 
-fn path_of(owner: &[u8]) -> String {
+fn owner_to_path(owner: &[u8]) -> String {
     let mut path = String::with_capacity(owner.len());
     for label in labels(owner).iter().rev() {
         if !path.is_empty() {
@@ -165,7 +166,7 @@ fn path_of(owner: &[u8]) -> String {
     path
 }
 
-fn owner_of(path: &str) -> Option<Vec<u8>> {
+fn path_to_owner(path: &str) -> Option<Vec<u8>> {
     let mut wire = Vec::with_capacity(path.len() + 2);
     for label in path.split('.').rev() {
         let label = unescape(label)?;
@@ -176,15 +177,15 @@ fn owner_of(path: &str) -> Option<Vec<u8>> {
     (wire.len() <= 255).then_some(wire)
 }
 
-fn escape(bytes: &[u8], into: &mut String) {
+fn escape(bytes: &[u8], out: &mut String) {
     const HEX: &[u8; 16] = b"0123456789abcdef";
     for &byte in bytes {
         match byte {
-            b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'*' => into.push(char::from(byte)),
+            b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'*' => out.push(char::from(byte)),
             _ => {
-                into.push('%');
-                into.push(char::from(HEX[usize::from(byte >> 4)]));
-                into.push(char::from(HEX[usize::from(byte & 0xf)]));
+                out.push('%');
+                out.push(char::from(HEX[usize::from(byte >> 4)]));
+                out.push(char::from(HEX[usize::from(byte & 0xf)]));
             }
         }
     }
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn owner_is_written_from_the_top_down_in_lower_case() {
+    fn owner_key_is_reversed_and_lowercase() {
         let root = Id::random();
         let key = record_set(root, &wire(&[b"WWW", b"Example", b"net"]), "A");
         assert_eq!(key, format!("/flashdns/rr/{root}/net.example.www/A"));
@@ -232,20 +233,20 @@ mod tests {
     #[test]
     fn separators_inside_a_label_are_escaped() {
         let root = Id::random();
-        let one = record_set(root, &wire(&[b"a.b/c%", b"x"]), "A");
-        assert_eq!(one, format!("/flashdns/rr/{root}/x.a%2eb%2fc%25/A"));
+        let key = record_set(root, &wire(&[b"a.b/c%", b"x"]), "A");
+        assert_eq!(key, format!("/flashdns/rr/{root}/x.a%2eb%2fc%25/A"));
         assert_eq!(zone(&wire(&[b"0/25", b"Arpa"])), "/flashdns/zones/0%2f25.arpa.");
     }
 
     #[test]
-    fn idempotency_ids_that_differ_in_case_are_different() {
+    fn idempotency_ids_are_case_sensitive() {
         let zone = Id::random();
         assert_ne!(answer(zone, "a"), answer(zone, "A"));
     }
 
     proptest! {
         #[test]
-        fn every_owner_is_read_back_from_its_key(
+        fn owner_round_trips_through_key(
             labels in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..20), 1..10),
         ) {
             let labels: Vec<&[u8]> = labels.iter().map(Vec::as_slice).collect();
@@ -258,7 +259,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(key in "(/flashdns/rr/)?[0-9a-f%./A-Z-]{0,60}") {
+        fn parse_row_never_panics(key in "(/flashdns/rr/)?[0-9a-f%./A-Z-]{0,60}") {
             let _parsed = parse_row(&key);
         }
     }

@@ -15,10 +15,10 @@ const HISTORY_BYTES_MAX: usize = 1 << 20;
 /// A project's usage and limits. It changes in the same commit as the zones that it counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
-    /// By absolute zone name.
+    /// The size of each zone, by absolute zone name.
     pub(crate) zones: BTreeMap<String, ZoneSize>,
     pub(crate) limits: Limits,
-    /// Keys of trash records that members have caused, and that may not be collected yet.
+    /// Keys of trash records that members created and that may still await collection.
     pub(crate) trash: BTreeSet<String>,
     /// The project is being deleted.
     pub(crate) is_closed: bool,
@@ -49,7 +49,7 @@ impl Default for Limits {
 }
 
 impl Account {
-    /// The lowest limits that the zones fit into.
+    /// The current usage, in the same form as the limits.
     pub(crate) fn usage(&self) -> Limits {
         Limits {
             zones: self.zones.len() as u64,
@@ -68,11 +68,11 @@ impl Account {
         ] {
             if after > before.max(limit) {
                 let flag = unit.replace(' ', "-");
-                let what = format!(
+                let message = format!(
                     "the project's DNS quota is {limit} {unit}, and this needs {after}; an operator can raise it \
                      with: photon project limit PROJECT --dns-{flag} {after}"
                 );
-                return Err(StoreError::NoSpace { what });
+                return Err(StoreError::NoSpace { what: message });
             }
         }
         Ok(())
@@ -109,9 +109,9 @@ impl Entity for History {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RetainedChange {
     pub(crate) sequence: u64,
-    /// The key of the answer that is stored for its idempotency ID.
+    /// The key of the response stored for the change's idempotency ID.
     pub(crate) answer: Option<String>,
-    /// The size of the log entry and the answer.
+    /// The combined size of the log entry and the response.
     pub(crate) bytes: usize,
 }
 

@@ -1,8 +1,8 @@
 //! The records that FlashDNS keeps in the metadata store.
 //!
-//! They are the whole truth: everything that is served is computed from them. Record data is kept in
-//! presentation form, so that a person and any tool can read the store; it was parsed and printed again before
-//! it was written, so two equal record sets are equal text.
+//! They are the source of truth for everything that is served. RDATA is stored in presentation format, so
+//! that operators and tools can read the store. It is parsed and reformatted before it is written, so equal
+//! record sets have equal text.
 
 use std::{fmt, str::FromStr};
 
@@ -10,13 +10,13 @@ use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Identity of a zone, or of one generation of its rows. Never used twice.
+/// The unique ID of a zone, or of one generation of its rows. Never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Id(Uuid);
 
 impl Id {
-    /// A new one.
+    /// Generates a random ID.
     pub fn random() -> Id {
         Id(Uuid::new_v4())
     }
@@ -50,22 +50,22 @@ impl From<Id> for String {
     }
 }
 
-/// A zone: what it is called, which rows are its own, and how far its history has come.
+/// A zone's name, SOA, current row generation and change log position.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ZoneRecord {
     /// Absolute, lower case, with the final dot.
     pub name: String,
-    /// The zone for as long as it lives; its log is under it.
+    /// The zone's permanent ID, which also keys its change log.
     pub id: Id,
-    /// The generation of rows that is served; an import brings a new one.
+    /// The generation of rows that is served. Each import creates a new one.
     pub root: Id,
-    /// Of the SOA. Rises (RFC 1982) with every change.
+    /// The SOA serial. It increases (RFC 1982) with every change.
     pub serial: u32,
     /// The rest of the SOA.
     pub soa: SoaRecord,
-    /// Record sets of the zone, the SOA among them.
+    /// The number of record sets, including the SOA.
     pub record_sets: u64,
-    /// When it was created.
+    /// The zone's creation time.
     pub created_unix_ms: i64,
     /// Sequence of the last change in the log; the first is 1.
     pub change_seq: u64,
@@ -83,11 +83,11 @@ pub struct SoaRecord {
     pub primary: String,
     /// Mailbox of the person responsible, as a name.
     pub mailbox: String,
-    /// See RFC 1035.
+    /// How often secondaries check the serial.
     pub refresh_s: u32,
-    /// See RFC 1035.
+    /// How long secondaries wait after a failed refresh.
     pub retry_s: u32,
-    /// See RFC 1035.
+    /// How long secondaries keep serving without a successful refresh.
     pub expire_s: u32,
     /// TTL of negative answers (RFC 2308 §4).
     pub minimum_s: u32,
@@ -95,17 +95,17 @@ pub struct SoaRecord {
     pub ttl_s: u32,
 }
 
-/// A record set: everything of one owner and type.
+/// A record set: all records with the same owner and type.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordSetRecord {
-    /// Owner, absolute, in the case that it was given.
+    /// The absolute owner name, in its original case.
     pub name: String,
     /// Mnemonic, or `TYPE123` (RFC 3597).
     #[serde(rename = "type")]
     pub rtype: String,
     /// Time to live.
     pub ttl_s: u32,
-    /// Presentation form, one for each record; at least one.
+    /// The RDATA of each record in presentation format. Never empty.
     pub data: Vec<String>,
 }
 
@@ -114,22 +114,22 @@ impl Entity for RecordSetRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// One step of a zone's serial: what an incremental transfer, a history and a rollback need.
+/// A change log entry, with the data needed for incremental transfers, history and rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRecord {
-    /// The serial that it led to.
+    /// The zone's serial after the change.
     pub serial: u32,
-    /// When.
+    /// The time of the change.
     pub at_unix_ms: i64,
-    /// Who.
+    /// The user or service that made the change.
     pub actor: String,
-    /// Why, in the words of the one who did it.
+    /// The actor's comment.
     pub comment: String,
-    /// Record sets as they were before.
+    /// The affected record sets before the change.
     pub removed: Vec<RecordSetRecord>,
-    /// Record sets as they are since.
+    /// The affected record sets after the change.
     pub added: Vec<RecordSetRecord>,
-    /// Too large to be listed: both lists are empty.
+    /// Whether the change was too large to list. If so, both lists are empty.
     pub unlisted: bool,
 }
 
@@ -138,16 +138,16 @@ impl Entity for ChangeRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a change answered, for the caller that asks again with the same idempotency id.
+/// The stored response to a change, returned when a caller retries with the same idempotency ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DoneRecord {
-    /// The serial that it led to.
+    /// The zone's serial after the change.
     pub serial: u32,
-    /// When; it is kept for a day.
+    /// The time of the change. The record is kept for a day.
     pub at_unix_ms: i64,
-    /// Of the request, so that the id is not used for another one.
+    /// A checksum of the request, to detect reuse of the ID for a different request.
     pub fingerprint: u32,
-    /// Record sets that it wrote.
+    /// The record sets that the change wrote.
     pub record_sets: Vec<RecordSetRecord>,
 }
 
@@ -156,7 +156,7 @@ impl Entity for DoneRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// The names whose address records another service keeps.
+/// The names whose address records another service manages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedNamesRecord {
     /// Absolute, in lower case.
@@ -168,17 +168,17 @@ impl Entity for OwnedNamesRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Rows that belong to nothing, or will if nobody claims them in time.
+/// Marks rows for deletion by the sweeper.
 ///
-/// An import notes its new generation here before it writes a row, and claims it in the commit that makes it the
-/// zone's: whatever happens in between, the rows are found again. What a commit leaves behind it notes here too.
+/// An import creates one for its new generation before writing any row, and claims the rows in its final
+/// commit, so they cannot leak. A commit that orphans rows also creates one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrashRecord {
-    /// Everything under these is to be deleted.
+    /// The key prefixes to delete.
     pub prefixes: Vec<String>,
-    /// Not earlier than this.
+    /// The earliest time at which the rows may be deleted.
     pub not_before_unix_ms: i64,
-    /// Deleting has begun; it can no longer be claimed.
+    /// Whether deletion has started. An import can then no longer claim the rows.
     pub doomed: bool,
 }
 

@@ -68,9 +68,9 @@ pub(crate) struct Secondary {
 pub(crate) struct Dnssec {
     pub(crate) policy: Policy,
     pub(crate) keys: Vec<DnssecKey>,
-    /// The validity of all signatures counts from here.
+    /// The time from which the validity period of all signatures is counted.
     pub(crate) signed_at_s: u64,
-    /// The parent is asked to remove the DS.
+    /// Whether DNSSEC is being disabled. The zone then asks its parent to remove the DS.
     pub(crate) disabling: bool,
     /// When the removed DS will have left all caches.
     pub(crate) unsign_at_s: Option<u64>,

@@ -11,17 +11,17 @@ use super::{
     settings::Settings,
 };
 
-/// Records that are read at once.
-const READS_MAX: usize = 64;
+const READ_CONCURRENCY: usize = 64;
 
-/// Adds such fields to the records that a commit replaces. If one of them has changed meanwhile, the commit's compare fails anyway.
+/// Copies unknown fields from the stored records into the values that replace them. If a record changes in
+/// the meantime, the commit's compare fails anyway.
 pub(crate) async fn keep_unknown_fields(
     store: &impl MetadataStore,
     mut commit: Commit,
 ) -> Result<Commit, StoreError> {
     let existing = commit.compares.iter().filter(|compare| compare.version != Version::ABSENT);
     let existing: HashSet<&str> = existing.map(|compare| compare.key.as_str()).collect();
-    for writes in commit.writes.chunks_mut(READS_MAX) {
+    for writes in commit.writes.chunks_mut(READ_CONCURRENCY) {
         let replacing = writes.iter_mut().filter(|write| existing.contains(write.key()));
         let merges: Vec<_> = replacing.map(|write| merge(store, write)).collect();
         try_join_all(merges).await?;
@@ -31,15 +31,15 @@ pub(crate) async fn keep_unknown_fields(
 
 async fn merge(store: &impl MetadataStore, write: &mut Write) -> Result<(), StoreError> {
     let Write::Put { key, value } = write else { return Ok(()) };
-    let Some(before) = store.get(key, Version::ABSENT).await? else { return Ok(()) };
+    let Some(stored) = store.get(key, Version::ABSENT).await? else { return Ok(()) };
     if let Ok(zone) = decode::<ZoneRecord>(key, value) {
-        *value = rewrite(key, &zone, &before.value)?;
+        *value = rewrite(key, &zone, &stored.value)?;
     } else if let Ok(set) = decode::<RecordSetRecord>(key, value) {
-        *value = rewrite(key, &set, &before.value)?;
+        *value = rewrite(key, &set, &stored.value)?;
     } else if let Ok(settings) = decode::<Settings>(key, value) {
-        *value = rewrite(key, &settings, &before.value)?;
+        *value = rewrite(key, &settings, &stored.value)?;
     } else if let Ok(account) = decode::<Account>(key, value) {
-        *value = rewrite(key, &account, &before.value)?;
+        *value = rewrite(key, &account, &stored.value)?;
     }
     Ok(())
 }

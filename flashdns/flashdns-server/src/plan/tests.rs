@@ -1,4 +1,4 @@
-//! Plans by example, and what holds of every one.
+//! Example-based and property tests of the planner.
 
 use proptest::prelude::*;
 
@@ -60,22 +60,22 @@ fn request(changes: Vec<SetChange>) -> Request {
 }
 
 /// The value that a plan puts under `key`.
-fn put_in<E: metadata_store::Entity>(planned: &Planned, key: &str) -> E {
+fn written_value<E: metadata_store::Entity>(planned: &Planned, key: &str) -> E {
     let value = planned.writes.iter().find_map(|write| match write {
-        Write::Put { key: written, value } if written == key => Some(value),
+        Write::Put { key: written_key, value } if written_key == key => Some(value),
         _ => None,
     });
     decode_value(key, value.unwrap()).unwrap()
 }
 
 #[test]
-fn change_is_one_commit_with_its_rows_its_serial_and_its_entry_in_the_log() {
+fn plan_writes_rows_serial_and_log_entry() {
     let basis = basis(&[set("@", "NS", &["ns1"]), set("old", "A", &["192.0.2.1"])]);
-    let wanted = vec![set("old", "A", &[]), set("new", "A", &["192.0.2.2"])];
-    let planned = plan(&basis, &request(wanted)).unwrap().unwrap();
-    let zone: ZoneRecord = put_in(&planned, &name().key());
+    let changes = vec![set("old", "A", &[]), set("new", "A", &["192.0.2.2"])];
+    let planned = plan(&basis, &request(changes)).unwrap().unwrap();
+    let zone: ZoneRecord = written_value(&planned, &name().key());
     assert_eq!((zone.serial, zone.change_seq, zone.record_sets), (8, 4, 3));
-    let entry: ChangeRecord = put_in(&planned, &keys::change(zone.id, 4));
+    let entry: ChangeRecord = written_value(&planned, &keys::change(zone.id, 4));
     assert_eq!((entry.serial, entry.actor.as_str(), entry.comment.as_str()), (8, "ada", "why"));
     assert_eq!((entry.removed.len(), entry.added.len()), (1, 1));
     assert_eq!((planned.writes.len(), planned.compares.len()), (4, 3));
@@ -83,42 +83,42 @@ fn change_is_one_commit_with_its_rows_its_serial_and_its_entry_in_the_log() {
 }
 
 #[test]
-fn request_that_changes_nothing_is_no_plan() {
+fn no_op_request_yields_no_plan() {
     let basis = basis(&[set("@", "NS", &["ns1"]), set("www", "A", &["192.0.2.1"])]);
     assert!(plan(&basis, &request(vec![set("www", "A", &["192.0.2.1"])])).unwrap().is_none());
     assert!(plan(&basis, &request(vec![set("gone", "A", &[])])).unwrap().is_none());
 }
 
 #[test]
-fn rules_over_several_sets_hold_for_the_owner_as_it_will_be() {
+fn owner_rules_apply_to_resulting_sets() {
     let basis = basis(&[set("@", "NS", &["ns1"]), set("www", "A", &["192.0.2.1"])]);
-    let refused = |changes| plan(&basis, &request(changes)).unwrap_err();
-    assert!(matches!(refused(vec![set("www", "CNAME", &["x"])]), Refused::NotAlone { .. }));
-    assert!(matches!(refused(vec![set("@", "CNAME", &["x"])]), Refused::NotAlone { .. }));
-    assert!(matches!(refused(vec![set("@", "NS", &[])]), Refused::NoNameServers { .. }));
-    let exchanged = vec![set("www", "A", &[]), set("www", "CNAME", &["x"])];
-    plan(&basis, &request(exchanged)).unwrap().unwrap();
+    let plan_error = |changes| plan(&basis, &request(changes)).unwrap_err();
+    assert!(matches!(plan_error(vec![set("www", "CNAME", &["x"])]), Refused::NotAlone { .. }));
+    assert!(matches!(plan_error(vec![set("@", "CNAME", &["x"])]), Refused::NotAlone { .. }));
+    assert!(matches!(plan_error(vec![set("@", "NS", &[])]), Refused::NoNameServers { .. }));
+    let replacement = vec![set("www", "A", &[]), set("www", "CNAME", &["x"])];
+    plan(&basis, &request(replacement)).unwrap().unwrap();
 }
 
 #[test]
-fn set_keeps_its_ttl_where_the_change_says_so() {
+fn keeps_ttl_preserves_existing_ttl() {
     let mut before = set("www", "A", &["192.0.2.1"]);
     before.set.ttl_s = 3600;
     let basis = basis(&[set("@", "NS", &["ns1"]), before]);
-    let kept = |owner| SetChange { keeps_ttl: true, ..set(owner, "A", &["192.0.2.2"]) };
-    let request = request(vec![kept("www"), kept("new"), set("other", "A", &["192.0.2.2"])]);
+    let keeping_ttl = |owner| SetChange { keeps_ttl: true, ..set(owner, "A", &["192.0.2.2"]) };
+    let request = request(vec![keeping_ttl("www"), keeping_ttl("new"), set("other", "A", &["192.0.2.2"])]);
     let ttls: Vec<u32> =
         with_kept_ttls(&basis, &request).changes.iter().map(|change| change.set.ttl_s).collect();
     assert_eq!(ttls, [3600, 60, 60]);
 }
 
 #[test]
-fn entry_that_does_not_fit_the_log_is_refused() {
+fn oversized_log_entry_is_rejected() {
     let texts: Vec<String> = (0..200).map(|number| format!("\"{number:0>240}\"")).collect();
     let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
     let changes = (0..30).map(|number| set(&format!("n{number}"), "TXT", &texts)).collect();
-    let refused = plan(&basis(&[set("@", "NS", &["ns1"])]), &request(changes)).unwrap_err();
-    assert!(matches!(refused, Refused::TooLarge { .. }), "{refused}");
+    let error = plan(&basis(&[set("@", "NS", &["ns1"])]), &request(changes)).unwrap_err();
+    assert!(matches!(error, Refused::TooLarge { .. }), "{error}");
 }
 
 proptest! {
@@ -130,25 +130,25 @@ proptest! {
     }
 
     #[test]
-    fn every_plan_depends_on_the_zone_and_on_all_that_it_writes(
-        wanted in prop::collection::btree_map(0..6_u8, prop::option::of(0..4_u8), 1..6),
+    fn plan_compares_zone_and_every_written_row(
+        desired in prop::collection::btree_map(0..6_u8, prop::option::of(0..4_u8), 1..6),
     ) {
         let data = |address: u8| format!("192.0.2.{address}");
-        let there = [set("@", "NS", &["ns1"]), set("n0", "A", &[&data(0)]), set("n1", "A", &[&data(1)])];
-        let basis = basis(&there);
+        let existing = [set("@", "NS", &["ns1"]), set("n0", "A", &[&data(0)]), set("n1", "A", &[&data(1)])];
+        let basis = basis(&existing);
         let change = |(owner, address): (u8, Option<u8>)| {
             let texts: Vec<String> = address.map(data).into_iter().collect();
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
             set(&format!("n{owner}"), "A", &texts)
         };
-        let request = request(wanted.into_iter().map(change).collect());
+        let request = request(desired.into_iter().map(change).collect());
         if let Some(planned) = plan(&basis, &request).unwrap() {
             let compared = |key: &str| planned.compares.iter().any(|compare| compare.key == key);
             prop_assert!(compared(&name().key()));
             for write in &planned.writes {
                 prop_assert!(compared(write.key()) || write.key().starts_with(keys::LOG), "{}", write.key());
             }
-            let entry: ChangeRecord = put_in(&planned, &keys::change(basis.zone.id, 4));
+            let entry: ChangeRecord = written_value(&planned, &keys::change(basis.zone.id, 4));
             let sets = 4 + entry.added.len() as u64 - entry.removed.len() as u64;
             prop_assert_eq!(planned.zone.record_sets, sets);
         }

@@ -1,7 +1,7 @@
 //! The NOTIFY reconciler (RFC 1996): tells each secondary about the served serial until it acknowledges.
 //!
-//! Every node notifies, because a secondary accepts NOTIFY only from its configured primaries. Changes within one period
-//! share a message.
+//! Every node notifies, because a secondary accepts NOTIFY only from its configured primaries. Changes within
+//! one period share a message.
 
 use std::{
     collections::HashMap,
@@ -53,7 +53,8 @@ impl Notifier {
 
     pub(crate) async fn run(self, primary: Primary, listen: Vec<SocketAddr>, shutdown: CancellationToken) {
         let sources: Vec<IpAddr> = listen.iter().map(SocketAddr::ip).collect();
-        let (mut in_flight, mut tick) = (FuturesUnordered::new(), tokio::time::interval(PERIOD));
+        let mut in_flight = FuturesUnordered::new();
+        let mut tick = tokio::time::interval(PERIOD);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -70,15 +71,16 @@ impl Notifier {
 
     /// Marks up to `limit` notifications as in flight, and forgets removed secondaries.
     fn due(&self, primary: &Primary, limit: usize) -> Vec<(Arc<ServedZone>, Target)> {
-        let (mut targets, mut due) = (self.targets(), Vec::new());
-        let mut before = std::mem::take(&mut *targets);
+        let mut targets = self.targets();
+        let mut due = Vec::new();
+        let mut previous = std::mem::take(&mut *targets);
         for zone in primary.directory.all() {
             for secondary in &zone.current.settings.secondaries {
-                let (target, serial) =
-                    ((zone.current.record.id, secondary.clone()), zone.current.record.serial);
-                let mut progress = before.remove(&target).unwrap_or_default();
-                let is_due =
-                    progress.sent != serial || progress.retry_at.is_some_and(|at| at <= Instant::now());
+                let target = (zone.current.record.id, secondary.clone());
+                let serial = zone.current.record.serial;
+                let mut progress = previous.remove(&target).unwrap_or_default();
+                let is_due = progress.sent != serial
+                    || progress.retry_at.is_some_and(|retry_at| retry_at <= Instant::now());
                 if is_due && !progress.in_flight && due.len() < limit {
                     let failures = if progress.sent == serial { progress.failures } else { 0 };
                     progress =
@@ -92,7 +94,8 @@ impl Notifier {
     }
 
     async fn send(&self, primary: &Primary, sources: &[IpAddr], zone: Arc<ServedZone>, target: Target) {
-        let (current, Secondary { address, key }) = (&zone.current, &target.1);
+        let current = &zone.current;
+        let Secondary { address, key } = &target.1;
         let key = key.as_ref().and_then(|name| current.settings.tsig_key(name));
         let result = match key.map(|key| primary.secrets.open_tsig(key)).transpose() {
             Ok(key) => client::notify(*address, sources, &current.zone, key).await,
@@ -102,13 +105,15 @@ impl Notifier {
         let Some(progress) = targets.get_mut(&target) else { return };
         progress.in_flight = false;
         let Err(error) = result.map_err(|error| format!("{error:#}")) else {
-            (progress.acknowledged, progress.error) = (current.record.serial, String::new());
+            progress.acknowledged = current.record.serial;
+            progress.error = String::new();
             return;
         };
         if error != progress.error {
             tracing::warn!(zone = current.record.name, secondary = %address, error, "NOTIFY failed; retrying");
         }
         progress.retry_at = Some(Instant::now() + Duration::from_secs(1 << progress.failures));
-        (progress.failures, progress.error) = ((progress.failures + 1).min(DOUBLINGS_MAX), error);
+        progress.failures = (progress.failures + 1).min(DOUBLINGS_MAX);
+        progress.error = error;
     }
 }

@@ -1,4 +1,5 @@
-//! Outgoing zone transfers: AXFR (RFC 5936), and IXFR (RFC 1995) as one condensed difference between two served versions.
+//! Outgoing zone transfers: AXFR (RFC 5936), and IXFR (RFC 1995) as one condensed difference between two
+//! served versions.
 
 use std::{collections::HashSet, iter, net::IpAddr, sync::Arc};
 
@@ -8,10 +9,10 @@ use flashdns_core::{
     rtype,
 };
 
-use super::{PROJECT_TRANSFERS_MAX, Primary, Responses, project_permit, single};
+use super::{PROJECT_TRANSFERS_MAX, Primary, Responses, project_permit, single_response};
 use crate::{directory::ServedZone, plan};
 
-/// The size of a message's records, unless a single record is larger.
+/// Maximum total size of the records in one message, unless a single record is larger.
 const MESSAGE_BYTES: usize = 16 << 10;
 
 type Records = Box<dyn Iterator<Item = Record> + Send>;
@@ -26,26 +27,28 @@ impl Primary {
     ) -> Result<Responses, Rcode> {
         let zone = Arc::clone(&served.current.zone);
         let is_ixfr = request.question.as_ref().is_some_and(|question| question.rtype == rtype::IXFR);
-        let since = is_ixfr
+        let client_serial = is_ixfr
             .then(|| request.authority.first().and_then(Record::serial).ok_or(Rcode::FormErr))
             .transpose()?;
         let mut response = request.response(Rcode::NoError);
         // A lone SOA means "up to date" or, if it is newer, "retry over TCP".
-        if since.is_some_and(|since| transport != Transport::Tcp || !plan::is_newer(zone.serial(), since)) {
+        if client_serial.is_some_and(|client_serial| {
+            transport != Transport::Tcp || !plan::is_newer(zone.serial(), client_serial)
+        }) {
             response.answers.extend(soa(&zone));
-            return Ok(single(&response));
+            return Ok(single_response(&response));
         }
         if transport != Transport::Tcp {
-            return Ok(single(&response.truncated()));
+            return Ok(single_response(&response.truncated()));
         }
         let share = project_permit(&self.project_transfers, served, PROJECT_TRANSFERS_MAX)?;
         let permit = Arc::clone(&self.transfers).acquire_owned().await.or(Err(Rcode::ServFail))?;
-        let old = since.and_then(|serial| served.at_serial(serial));
+        let old = client_serial.and_then(|serial| served.at_serial(serial));
         tracing::info!(zone = %zone.name(), %client, serial = zone.serial(), incremental = old.is_some(), "zone transfer started");
         let mut records =
             tokio::task::spawn_blocking(|| records(zone, old)).await.or(Err(Rcode::ServFail))?.peekable();
         Ok(Box::new(iter::from_fn(move || {
-            let _held = (&permit, &share);
+            let _permits = (&permit, &share);
             let first = records.next()?;
             let mut bytes = first.size();
             response.answers = vec![first];
@@ -63,10 +66,9 @@ fn records(zone: Arc<Zone>, old: Option<Arc<Zone>>) -> Records {
     let body: Records = match old {
         Some(old) => {
             let names = Vec::from_iter(zone.changed_names(&old));
-            Box::new(
-                difference(Arc::clone(&old), Arc::clone(&zone), names.clone())
-                    .chain(difference(zone, old, names)),
-            )
+            let deleted = difference(Arc::clone(&old), Arc::clone(&zone), names.clone());
+            let added = difference(zone, old, names);
+            Box::new(deleted.chain(added))
         }
         None => {
             let mut names: Vec<Name> = zone.names().collect();

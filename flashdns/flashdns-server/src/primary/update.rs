@@ -1,5 +1,5 @@
-//! Commits a dynamic update (RFC 2136) as one change of the zone. Prerequisites and the key are checked against the store,
-//! and the commit fails if the zone changed since, so an update is atomic across nodes.
+//! Commits a dynamic update (RFC 2136) as one change of the zone. Prerequisites and the key are checked
+//! against the store, and the commit fails if the zone changed since, so an update is atomic across nodes.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -17,18 +17,18 @@ use super::{PROJECT_UPDATES_MAX, Primary, project_permit};
 use crate::{
     clock,
     directory::ServedZone,
-    editor::{ATTEMPTS_MAX, EditError, ZoneName, give_way},
+    editor::{ATTEMPTS_MAX, EditError, ZoneName, back_off},
     metadata::settings::TsigKey,
     plan::{self, Author, Basis, Precondition, SetChange},
     text::{self, TextError},
 };
 
-/// Record sets that one update may change, as in the API.
+/// Maximum number of record sets that one update may change, as in the API.
 const CHANGES_MAX: usize = 500;
-/// Prerequisites and update records in one message.
+/// Maximum number of prerequisites and update records in one message.
 const RECORDS_MAX: usize = 2000;
 const TIMEOUT: Duration = Duration::from_secs(10);
-const SERVED_WITHIN: Duration = Duration::from_secs(1);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum UpdateError {
@@ -76,10 +76,11 @@ impl Primary {
             at_unix_ms: clock::unix_ms(),
         };
         let name = zone.name();
-        let committed = tokio::time::timeout(TIMEOUT, self.commit(&name, zone, key, message, &author)).await;
-        match committed.unwrap_or(Err(UpdateError::Overloaded)) {
+        let commit_result =
+            tokio::time::timeout(TIMEOUT, self.commit(&name, zone, key, message, &author)).await;
+        match commit_result.unwrap_or(Err(UpdateError::Overloaded)) {
             Ok(version) => {
-                self.status.wait_for(&name, version, SERVED_WITHIN).await;
+                self.status.wait_for(&name, version, SERVE_TIMEOUT).await;
                 Rcode::NoError
             }
             Err(error) => {
@@ -102,20 +103,20 @@ impl Primary {
         if owners.len() > RECORDS_MAX {
             return Err(UpdateError::TooLarge);
         }
-        let served = zone.unsigned.as_ref().unwrap_or(&zone.current.zone);
+        let served_zone = zone.unsigned.as_ref().unwrap_or(&zone.current.zone);
         let editor = self.editor.for_member(zone.project());
         let _share = project_permit(&self.project_updates, zone, PROJECT_UPDATES_MAX)
             .or(Err(UpdateError::Overloaded))?;
         let _permit = self.updates.try_acquire().or(Err(UpdateError::Overloaded))?;
-        let _lock = editor.queue(name).await;
+        let _lock = editor.lock_zone(name).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let stored = editor.zone(name).await?;
             if !key.update || !editor.settings(&stored).await?.0.tsig_keys.contains(key) {
                 return Err(UpdateError::Forbidden);
             }
-            let basis = editor.basis(name, stored, owners.clone()).await?;
-            let request =
-                evaluate(&basis, served, key, message).and_then(|sets| request(name, served, sets, author));
+            let basis = editor.read_basis(name, stored, owners.clone()).await?;
+            let request = evaluate(&basis, served_zone, key, message)
+                .and_then(|sets| build_request(name, served_zone, sets, author));
             let planned = request.and_then(|request| {
                 let planned = plan::plan(&basis, &request).map_err(EditError::from)?;
                 Ok(planned.map(|planned| (request, planned)))
@@ -123,7 +124,7 @@ impl Primary {
             match planned {
                 Ok(Some((request, planned))) => match editor.commit_plan(&basis, &request, planned).await {
                     Err(EditError::Store(StoreError::Conflict(_))) => (),
-                    committed => return Ok(committed?),
+                    commit_result => return Ok(commit_result?),
                 },
                 // Without a commit, only an unchanged zone shows that the reads were consistent.
                 result => {
@@ -132,7 +133,7 @@ impl Primary {
                     }
                 }
             }
-            give_way(attempt).await;
+            back_off(attempt).await;
         }
         Err(EditError::Contended { zone: name.text.clone() }.into())
     }
@@ -140,7 +141,7 @@ impl Primary {
 
 fn evaluate(
     basis: &Basis,
-    served: &Zone,
+    served_zone: &Zone,
     key: &TsigKey,
     message: &Message,
 ) -> Result<Vec<RrSet>, UpdateError> {
@@ -149,7 +150,7 @@ fn evaluate(
         basis.rows.values().map(|row| &row.set).chain([&soa]).map(text::rrset).collect::<Result<_, _>>()?;
     let names =
         key.names.iter().map(|name| Name::parse(name)).collect::<Result<_, _>>().map_err(TextError::from)?;
-    match update::evaluate(served.name(), current, message, &Grant { names, types: key.types.clone() }) {
+    match update::evaluate(served_zone.name(), current, message, &Grant { names, types: key.types.clone() }) {
         Ok(sets) if sets.len() > CHANGES_MAX => Err(UpdateError::TooLarge),
         Err(Rcode::Refused) => Err(UpdateError::Forbidden),
         other => other.map_err(UpdateError::Rejected),
@@ -157,33 +158,35 @@ fn evaluate(
 }
 
 /// Validates the changed sets by the same rules as the API.
-fn request(
+fn build_request(
     name: &ZoneName,
-    served: &Zone,
+    served_zone: &Zone,
     sets: Vec<RrSet>,
     author: &Author,
 ) -> Result<plan::Request, UpdateError> {
-    let (mut changes, mut soa, mut preview) = (Vec::new(), None, Vec::new());
+    let mut changes = Vec::new();
+    let mut soa = None;
+    let mut preview = Vec::new();
     for set in sets {
         if set.rtype == rtype::SOA {
-            soa = text::soa_of(&set).map(|(soa, _serial)| text::soa(name, soa)).transpose()?;
+            soa = text::decode_soa(&set).map(|(soa, _serial)| text::soa(name, soa)).transpose()?;
             continue;
         }
         let owner = set.owner.to_lowercase().as_wire().to_vec();
         changes.push(SetChange {
             owner,
-            set: text::stored(&set),
+            set: text::to_stored(&set),
             precondition: Precondition::None,
             keeps_ttl: false,
         });
         if set.data.is_empty() {
             preview.push(Change::Delete { owner: set.owner, rtype: set.rtype });
         } else {
-            text::servable(served.name(), &set)?;
+            text::check_servable(served_zone.name(), &set)?;
             preview.push(Change::Put(set));
         }
     }
-    let after = served.with_changes(&preview).map_err(TextError::from)?;
-    validate::below_dname(served, &after, &preview).map_err(TextError::from)?;
+    let after = served_zone.with_changes(&preview).map_err(TextError::from)?;
+    validate::below_dname(served_zone, &after, &preview).map_err(TextError::from)?;
     Ok(plan::Request { changes, soa, expected: Version::ABSENT, author: author.clone(), repeat: None })
 }

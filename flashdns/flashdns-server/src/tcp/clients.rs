@@ -10,13 +10,13 @@ use std::{
 pub(super) struct Clients(Arc<Mutex<HashMap<IpAddr, usize>>>);
 
 /// Counts as one connection until it is dropped.
-pub(super) struct Admitted<'a> {
+pub(super) struct ConnectionGuard<'a> {
     clients: &'a Clients,
     client: IpAddr,
 }
 
 impl Clients {
-    pub(super) fn admit(&self, address: IpAddr, limit: usize) -> Option<Admitted<'_>> {
+    pub(super) fn admit(&self, address: IpAddr, limit: usize) -> Option<ConnectionGuard<'_>> {
         let client = match address {
             IpAddr::V4(_) => address,
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64).into(),
@@ -27,11 +27,11 @@ impl Clients {
             return None;
         }
         *count += 1;
-        Some(Admitted { clients: self, client })
+        Some(ConnectionGuard { clients: self, client })
     }
 }
 
-impl Drop for Admitted<'_> {
+impl Drop for ConnectionGuard<'_> {
     fn drop(&mut self) {
         let mut counts = self.clients.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(count @ 2..) = counts.remove(&self.client) {

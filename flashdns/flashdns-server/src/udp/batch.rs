@@ -1,13 +1,13 @@
 //! A batch of datagrams: received in one system call, answered in place, sent in one system call.
 //!
-//! This is the only `unsafe` module of the crate. The kernel's `recvmmsg` and `sendmmsg` want arrays of headers
-//! that point into buffers; the safe wrappers that exist build those arrays anew for each packet, which costs as
-//! much as the answer itself. Its invariants:
-//! - every pointer in a header points into a buffer owned by the same [`Batch`], and is written anew immediately
-//!   before the system call that reads it, so moving a `Batch` is harmless;
-//! - the kernel's lengths are only used after they are cut to the size of the buffer that they speak about.
+//! This is the crate's only `unsafe` module. `recvmmsg` and `sendmmsg` take arrays of headers that point into
+//! buffers. The existing safe wrappers rebuild those arrays for each packet, which costs as much as the
+//! answer itself. Invariants:
+//! - Every pointer in a header points into a buffer owned by the same [`Batch`], and is rewritten just before
+//!   the system call that reads it, so moving a `Batch` is safe.
+//! - Lengths from the kernel are clamped to their buffer's size before use.
 //!
-//! It knows nothing of DNS, and allocates only when it is made.
+//! The module is independent of DNS, and allocates only in [`Batch::new`].
 #![expect(unsafe_code, reason = "recvmmsg and sendmmsg have no safe binding that keeps its header arrays")]
 
 use std::{
@@ -17,22 +17,22 @@ use std::{
     ptr,
 };
 
-/// Datagrams in one system call. More gains nothing measurable and costs cache.
-pub(crate) const BATCH: usize = 64;
+/// Datagrams per system call. A larger batch gains nothing measurable and uses more cache.
+pub(crate) const BATCH_SIZE: usize = 64;
 
-/// Room for one query: what an Ethernet frame holds. A longer one is dropped; no resolver sends it. Not a power
-/// of two, so that the slots do not fall on the same cache sets.
+/// Buffer size per query: the UDP payload of one Ethernet frame. Longer datagrams are dropped; resolvers do
+/// not send them. The size is not a power of two, so that the slots map to different cache sets.
 pub(crate) const RECEIVE_BYTES: usize = 1472;
 
-/// Room for one `IP_PKTINFO` or `IPV6_PKTINFO` control message.
+/// Buffer size for one `IP_PKTINFO` or `IPV6_PKTINFO` control message.
 const CONTROL_BYTES: usize = 64;
 
-/// Ancillary data of one datagram, aligned as `cmsghdr` wants it.
+/// Ancillary data of one datagram, aligned for `cmsghdr`.
 #[repr(C, align(8))]
 #[derive(Clone, Copy)]
 struct Control([u8; CONTROL_BYTES]);
 
-/// Buffers and headers for [`BATCH`] datagrams in each direction.
+/// Buffers and headers for [`BATCH_SIZE`] datagrams in each direction.
 pub(crate) struct Batch {
     queries: Box<[u8]>,
     replies: Box<[u8]>,
@@ -42,9 +42,10 @@ pub(crate) struct Batch {
     vectors: Box<[libc::iovec]>,
     receives: Box<[libc::mmsghdr]>,
     sends: Box<[libc::mmsghdr]>,
-    /// Headers of `sends` that are filled.
+    /// Number of filled headers in `sends`.
     pending: usize,
-    /// Ask for and give back the address that was asked: needed on a wildcard socket only.
+    /// Whether to receive each query's destination address and reply from it. Only wildcard sockets need
+    /// this.
     packet_info: bool,
 }
 
@@ -60,16 +61,16 @@ pub(crate) struct Source<'a> {
     /// Its position in the batch.
     pub(crate) index: usize,
     pub(crate) address: SocketAddr,
-    /// The ancillary data that makes a reply leave from the address that was asked.
+    /// Ancillary data that sets the reply's source address to the query's destination.
     pub(crate) control: &'a [u8],
 }
 
-/// What became of the replies of a batch.
+/// The result of sending a batch.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Sent {
-    /// Handed to the kernel.
+pub(crate) struct SendStats {
+    /// Replies that the kernel accepted.
     pub(crate) sent: usize,
-    /// Refused by the kernel: no route, no buffer, filtered.
+    /// Replies that the kernel rejected, for lack of a route or buffer space, or because of a filter.
     pub(crate) failed: usize,
 }
 
@@ -79,7 +80,7 @@ fn empty_header() -> libc::mmsghdr {
 }
 
 impl Batch {
-    /// Buffers for replies of at most `reply_bytes`.
+    /// Allocates buffers for replies of up to `reply_bytes`.
     pub(crate) fn new(reply_bytes: usize, packet_info: bool) -> Batch {
         // An odd multiple of a cache line, for the same reason as `RECEIVE_BYTES`.
         let reply_bytes = (reply_bytes.div_ceil(64) | 1) * 64;
@@ -87,28 +88,26 @@ impl Batch {
         let address: libc::sockaddr_storage = unsafe { std::mem::zeroed() };
         let vector = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
         Batch {
-            queries: vec![0; BATCH * RECEIVE_BYTES].into(),
-            replies: vec![0; BATCH * reply_bytes].into(),
+            queries: vec![0; BATCH_SIZE * RECEIVE_BYTES].into(),
+            replies: vec![0; BATCH_SIZE * reply_bytes].into(),
             reply_bytes,
-            addresses: vec![address; BATCH].into(),
-            controls: vec![Control([0; CONTROL_BYTES]); BATCH].into(),
-            vectors: vec![vector; BATCH].into(),
-            receives: vec![empty_header(); BATCH].into(),
-            sends: vec![empty_header(); BATCH].into(),
+            addresses: vec![address; BATCH_SIZE].into(),
+            controls: vec![Control([0; CONTROL_BYTES]); BATCH_SIZE].into(),
+            vectors: vec![vector; BATCH_SIZE].into(),
+            receives: vec![empty_header(); BATCH_SIZE].into(),
+            sends: vec![empty_header(); BATCH_SIZE].into(),
             pending: 0,
             packet_info,
         }
     }
 
-    /// Waits for at least one datagram, at most for the socket's receive timeout, and takes what is there.
-    ///
-    /// # Errors
-    /// `WouldBlock` when nothing came in time; else what the kernel said.
+    /// Waits for at least one datagram, receives up to a full batch, and returns the count. Fails with
+    /// `WouldBlock` if the socket's receive timeout expires.
     pub(crate) fn receive(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
         self.prepare_receive();
-        let count = u32::try_from(BATCH).unwrap_or(u32::MAX);
-        // SAFETY: `receives` holds `BATCH` headers, each of which `prepare_receive` just pointed at this batch's
-        // own buffers with their true lengths; nothing else touches them during the call.
+        let count = u32::try_from(BATCH_SIZE).unwrap_or(u32::MAX);
+        // SAFETY: `receives` holds `BATCH_SIZE` headers, each of which `prepare_receive` just pointed at this
+        // batch's own buffers with their true lengths; nothing else touches them during the call.
         let received = unsafe {
             libc::recvmmsg(
                 socket.as_raw_fd(),
@@ -123,8 +122,8 @@ impl Batch {
 
     fn prepare_receive(&mut self) {
         let slots = self.queries.chunks_exact_mut(RECEIVE_BYTES).zip(&mut self.vectors);
-        let sides = self.addresses.iter_mut().zip(&mut self.controls);
-        for (((query, vector), (address, control)), header) in slots.zip(sides).zip(&mut self.receives) {
+        let metadata = self.addresses.iter_mut().zip(&mut self.controls);
+        for (((query, vector), (address, control)), header) in slots.zip(metadata).zip(&mut self.receives) {
             vector.iov_base = query.as_mut_ptr().cast();
             vector.iov_len = RECEIVE_BYTES;
             let header = &mut header.msg_hdr;
@@ -139,24 +138,24 @@ impl Batch {
         }
     }
 
-    /// The first `received` datagrams, in order; of those that the kernel cut, what is left.
+    /// Iterates over the first `received` datagrams, including any that the kernel truncated.
     pub(crate) fn queries(&self, received: usize) -> impl Iterator<Item = &[u8]> {
         let slots = self.queries.chunks_exact(RECEIVE_BYTES).zip(&self.receives).take(received);
-        slots.map(|(query, header)| whole(query, header))
+        slots.map(|(query, header)| received_bytes(query, header))
     }
 
-    /// Calls `answer(source, query, reply buffer)` for each of the first `received` datagrams, in order, and notes
-    /// the replies for [`Batch::send`]. Those that the kernel cut, or that come from port 0, are dropped unseen.
-    /// Returns how many were dropped, by us or by `answer`.
+    /// Calls `answer(source, query, reply buffer)` for each of the first `received` datagrams, in order, and
+    /// queues the replies for [`Batch::send`]. Truncated datagrams and those from port 0 are skipped. Returns
+    /// the number of datagrams without a reply.
     pub(crate) fn answer(
         &mut self,
         received: usize,
         mut answer: impl FnMut(Source<'_>, &[u8], &mut [u8]) -> Option<usize>,
     ) -> usize {
-        let received = received.min(BATCH);
+        let received = received.min(BATCH_SIZE);
         self.pending = 0;
-        let (mut queries, mut replies) =
-            (self.queries.chunks_exact(RECEIVE_BYTES), self.replies.chunks_exact_mut(self.reply_bytes));
+        let mut queries = self.queries.chunks_exact(RECEIVE_BYTES);
+        let mut replies = self.replies.chunks_exact_mut(self.reply_bytes);
         for slot in 0..received {
             let (Some(query), Some(reply)) = (queries.next(), replies.next()) else { break };
             let header = &mut self.receives[slot];
@@ -167,8 +166,8 @@ impl Batch {
             let control_bytes = header.msg_hdr.msg_controllen.min(CONTROL_BYTES);
             clear_interface(&mut self.controls[slot], control_bytes);
             let source = Source { index: slot, address, control: &self.controls[slot].0[..control_bytes] };
-            let Some(length) = answer(source, whole(query, header), reply) else { continue };
-            // The vector of this slot has served its receive; it now carries the reply.
+            let Some(length) = answer(source, received_bytes(query, header), reply) else { continue };
+            // Reuse the slot's receive iovec for the reply.
             let vector = &mut self.vectors[slot];
             vector.iov_base = reply.as_mut_ptr().cast();
             vector.iov_len = length.min(self.reply_bytes);
@@ -181,24 +180,25 @@ impl Batch {
         received - self.pending
     }
 
-    /// Sends the replies noted by [`Batch::answer`]. A reply that the kernel refuses is skipped: the others go out.
-    pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> Sent {
-        let mut result = Sent::default();
-        let mut from = 0;
-        while from < self.pending {
-            let rest = &mut self.sends[from..self.pending];
+    /// Sends the replies queued by [`Batch::answer`], skipping any that the kernel rejects.
+    pub(crate) fn send(&mut self, socket: BorrowedFd<'_>) -> SendStats {
+        let mut result = SendStats::default();
+        let mut next = 0;
+        while next < self.pending {
+            let rest = &mut self.sends[next..self.pending];
             let count = u32::try_from(rest.len()).unwrap_or(u32::MAX);
-            // SAFETY: `rest` are headers filled by `answer` since the last receive; their names, vectors and
-            // controls point into this batch's own buffers, which nobody touched in between (`&mut self`).
+            // SAFETY: `rest` holds headers that `answer` filled since the last receive. Their address, iovec
+            // and control pointers refer to this batch's own buffers, which have not been modified since
+            // (`&mut self`).
             let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), rest.as_mut_ptr(), count, 0) };
             match usize::try_from(sent) {
                 Ok(sent) if sent > 0 => {
                     result.sent += sent;
-                    from += sent;
+                    next += sent;
                 }
                 _ => {
                     result.failed += 1;
-                    from += 1;
+                    next += 1;
                 }
             }
         }
@@ -207,29 +207,31 @@ impl Batch {
     }
 }
 
-/// The datagram in its slot.
-fn whole<'a>(slot: &'a [u8], header: &libc::mmsghdr) -> &'a [u8] {
+/// Returns the received bytes of a slot.
+fn received_bytes<'a>(slot: &'a [u8], header: &libc::mmsghdr) -> &'a [u8] {
     &slot[..(header.msg_len as usize).min(slot.len())]
 }
 
 const ADDRESS_BYTES: libc::socklen_t = 128;
 const _: () =
-    assert!(size_of::<libc::sockaddr_storage>() == 128, "the length told to the kernel is the true one");
+    assert!(size_of::<libc::sockaddr_storage>() == 128, "ADDRESS_BYTES must match sockaddr_storage");
 
 fn socket_address(address: &libc::sockaddr_storage) -> SocketAddr {
     if i32::from(address.ss_family) == libc::AF_INET6 {
-        // SAFETY: `sockaddr_storage` is larger than `sockaddr_in6`, at least as aligned, and any bytes are a valid one.
+        // SAFETY: `sockaddr_storage` is larger than `sockaddr_in6`, at least as aligned, and any bytes are a
+        // valid one.
         let address = unsafe { &*ptr::from_ref(address).cast::<libc::sockaddr_in6>() };
         let port = u16::from_be(address.sin6_port);
         return SocketAddrV6::new(address.sin6_addr.s6_addr.into(), port, 0, address.sin6_scope_id).into();
     }
-    // SAFETY: `sockaddr_storage` is larger than `sockaddr_in`, at least as aligned, and any bytes are a valid one.
+    // SAFETY: `sockaddr_storage` is larger than `sockaddr_in`, at least as aligned, and any bytes are a valid
+    // one.
     let address = unsafe { &*ptr::from_ref(address).cast::<libc::sockaddr_in>() };
     (address.sin_addr.s_addr.to_ne_bytes(), u16::from_be(address.sin_port)).into()
 }
 
-/// Leaves the source address in a received packet-info message and takes the interface out, so that the reply is
-/// routed as usual. Link-local IPv6 keeps it: without the interface such a reply has no route.
+/// Clears the interface index of a received packet-info message but keeps its address, so that the reply is
+/// routed normally. Link-local IPv6 keeps the index, since the reply would have no route without it.
 fn clear_interface(control: &mut Control, bytes: usize) {
     const HEADER: usize = size_of::<libc::cmsghdr>();
     if bytes < HEADER {
@@ -266,15 +268,16 @@ mod tests {
         (server, client)
     }
 
-    /// Receives until `wanted` datagrams came, echoing each through `edit`; returns how many were dropped.
+    /// Receives `count` datagrams and replies to each through `edit`. Returns the number dropped.
     fn echo(
         server: &UdpSocket,
-        wanted: usize,
+        count: usize,
         mut edit: impl FnMut(&[u8], &mut [u8]) -> Option<usize>,
     ) -> usize {
         let mut batch = Batch::new(512, false);
-        let (mut seen, mut dropped) = (0, 0);
-        while seen < wanted {
+        let mut seen = 0;
+        let mut dropped = 0;
+        while seen < count {
             let received = batch.receive(server.as_fd()).unwrap();
             dropped += batch.answer(received, |_slot, query, reply| edit(query, reply));
             let sent = batch.send(server.as_fd());
@@ -285,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reply_carries_its_own_query_back() {
+    fn each_reply_matches_its_query() {
         let (server, client) = pair();
         for i in 0..100u8 {
             client.send(&[i; 20]).unwrap();
@@ -303,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_and_oversized_datagrams_leave_the_others_alone() {
+    fn dropped_and_oversized_datagrams_do_not_affect_others() {
         let (server, client) = pair();
         client.send(b"drop").unwrap();
         client.send(&[7; RECEIVE_BYTES + 1]).unwrap();
@@ -320,12 +323,13 @@ mod tests {
     }
 
     #[test]
-    fn queries_are_those_that_are_answered_by_their_index() {
+    fn source_index_matches_query_order() {
         let (server, client) = pair();
         for i in 0..3u8 {
             client.send(&vec![i; 10 + usize::from(i)]).unwrap();
         }
-        let (mut batch, mut seen) = (Batch::new(512, false), 0);
+        let mut batch = Batch::new(512, false);
+        let mut seen = 0;
         while seen < 3 {
             let received = batch.receive(server.as_fd()).unwrap();
             let queries: Vec<Vec<u8>> = batch.queries(received).map(<[u8]>::to_vec).collect();
@@ -341,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_to_receive_is_would_block() {
+    fn receive_timeout_returns_would_block() {
         let (server, _client) = pair();
         server.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
         let error = Batch::new(512, false).receive(server.as_fd()).unwrap_err();

@@ -1,5 +1,6 @@
-//! Hands updates, transfer requests and signed queries from the UDP workers to the async runtime, so that queries never wait
-//! for the metadata store. When the queue is full, the datagram is dropped and the client retries.
+//! Hands updates, transfer requests and signed queries from the UDP workers to the async runtime, so that
+//! queries never wait for the metadata store. When the queue is full, the datagram is dropped and the client
+//! retries.
 
 use std::{io::IoSlice, net::SocketAddr, sync::Arc};
 
@@ -9,7 +10,7 @@ use socket2::{MsgHdr, SockRef};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{batch::Source, socket::Bound};
+use super::{batch::Source, socket::BoundSocket};
 use crate::{
     counters::{Counters, Tally},
     primary::Primary,
@@ -20,7 +21,7 @@ const CONCURRENT_MAX: usize = 256;
 
 #[derive(Debug)]
 struct Datagram {
-    bound: Arc<Bound>,
+    bound: Arc<BoundSocket>,
     client: SocketAddr,
     control: Box<[u8]>,
     message: Box<[u8]>,
@@ -30,7 +31,7 @@ struct Datagram {
 pub(crate) struct Queue(mpsc::Sender<Datagram>);
 
 impl Queue {
-    /// A queue and the task that serves it, which ends when all workers have.
+    /// Creates a queue and the task that drains it. The task ends after all workers have exited.
     pub(crate) fn new(
         primary: Primary,
         limit: u16,
@@ -45,7 +46,7 @@ impl Queue {
     }
 
     /// Returns whether the message was queued.
-    pub(super) fn push(&self, bound: &Arc<Bound>, source: Source<'_>, message: &[u8]) -> bool {
+    pub(super) fn push(&self, bound: &Arc<BoundSocket>, source: Source<'_>, message: &[u8]) -> bool {
         let Ok(permit) = self.0.try_reserve() else { return false };
         permit.send(Datagram {
             bound: Arc::clone(bound),
@@ -62,11 +63,12 @@ async fn respond(primary: &Primary, datagram: Datagram, limit: u16, counters: &C
     let Some(reply) = primary.respond(&message, client.ip(), Transport::Udp { limit }).await.next() else {
         return;
     };
-    let (address, buffers) = (client.into(), [IoSlice::new(&reply)]);
+    let address = client.into();
+    let buffers = [IoSlice::new(&reply)];
     let header = MsgHdr::new().with_addr(&address).with_buffers(&buffers).with_control(&control);
-    let sent = SockRef::from(&bound.socket).sendmsg(&header, libc::MSG_DONTWAIT);
+    let result = SockRef::from(&bound.socket).sendmsg(&header, libc::MSG_DONTWAIT);
     let mut tally = Tally::default();
-    tally.reply(&reply);
-    tally.received(0, 0, usize::from(sent.is_err()));
+    tally.record_reply(&reply);
+    tally.record_received(0, 0, usize::from(result.is_err()));
     counters.add(&tally);
 }

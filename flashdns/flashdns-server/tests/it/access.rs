@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Authentication, authorization and metrics.
 
 use flashdns_proto::{FILE_DESCRIPTOR_SET, v1};
 use photon_runtime::rpc_paths;
@@ -8,7 +8,7 @@ use tonic::{Code, Request, client::Grpc, codegen::http::uri::PathAndQuery};
 use crate::node::{Node, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_rpc_answers_unauthenticated_without_credentials() {
+async fn every_rpc_requires_credentials() {
     let node = Node::new().await;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
     assert!(rpcs.len() >= 11, "{rpcs:?}");
@@ -30,7 +30,7 @@ async fn every_rpc_answers_unauthenticated_without_credentials() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn viewer_reads_everything_and_changes_nothing() {
+async fn viewer_can_read_but_not_write() {
     let node = Node::new().await;
     let request = v1::CreateZoneRequest { name: "example.org".to_owned(), ..Default::default() };
     let status = node.zones().create_zone(node.viewer(request)).await.unwrap_err();
@@ -46,14 +46,14 @@ async fn viewer_reads_everything_and_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_tell_what_is_served_and_asked() {
+async fn metrics_report_zones_and_queries() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     node.dig("example.org", "SOA");
     for line in
         ["flashdns_zones 1", "flashdns_dns_queries_total{transport=\"udp\"} 1", "flashdns_stale_seconds "]
     {
-        // A worker counts what it has answered.
+        // A worker updates its counters only after sending the reply.
         wait_for(line, || monitoring::scrape(node.admin_address()).contains(line)).await;
     }
     monitoring::check("flashdns", node.admin_address());

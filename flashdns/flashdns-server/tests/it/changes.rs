@@ -1,4 +1,4 @@
-//! What a change promises: one step of the serial, all or nothing, and a log from which the zone can be made again.
+//! Guarantees of a change: atomicity, one serial increment, and a log that can rebuild the zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::node::{Node, set};
 
-/// What the log leads to when it is replayed from nothing.
+/// Rebuilds the zone by replaying its change log.
 fn replay(log: &[v1::Change]) -> BTreeMap<(String, String), Vec<String>> {
     let mut zone = BTreeMap::new();
     let key = |set: &v1::RecordSet| (set.name.to_lowercase(), set.r#type.clone());
@@ -20,13 +20,13 @@ fn replay(log: &[v1::Change]) -> BTreeMap<(String, String), Vec<String>> {
             assert_eq!(zone.insert(key(set), set.data.clone()), None, "{change:?}");
         }
     }
-    // Every change changes the serial; only those of the rest of the SOA are listed.
+    // Ignore the SOA: every change bumps its serial, but the log lists it only if another field changes.
     zone.remove(&("example.org.".to_owned(), "SOA".to_owned()));
     zone
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_writers_never_share_a_serial_and_the_log_replays_to_what_is_served() {
+async fn concurrent_changes_get_unique_serials_and_replay() {
     let node = Node::new().await;
     let zone = node.create_zone("example.org").await;
     let writers = (0..8_usize).map(|writer| {
@@ -46,10 +46,10 @@ async fn concurrent_writers_never_share_a_serial_and_the_log_replays_to_what_is_
     });
     let serials: Vec<u32> = join_all(writers).await.into_iter().flatten().collect();
     let distinct: BTreeSet<u32> = serials.iter().copied().collect();
-    assert_eq!(distinct.len(), serials.len(), "every change has a serial of its own");
+    assert_eq!(distinct.len(), serials.len(), "serials are unique");
     let log = node.log("example.org").await;
-    let logged: Vec<u32> = log.iter().map(|change| change.serial).collect();
-    assert_eq!(logged, (zone.serial..=zone.serial + 96).collect::<Vec<_>>());
+    let logged_serials: Vec<u32> = log.iter().map(|change| change.serial).collect();
+    assert_eq!(logged_serials, (zone.serial..=zone.serial + 96).collect::<Vec<_>>());
     assert!(log.iter().all(|change| change.actor == "admin"));
     let replayed = replay(&log);
     let listed = node.list("example.org", 3).await.into_iter().filter(|set| set.r#type != "SOA");
@@ -63,23 +63,23 @@ async fn concurrent_writers_never_share_a_serial_and_the_log_replays_to_what_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_whose_precondition_does_not_hold_changes_nothing() {
+async fn failed_precondition_changes_nothing() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
-    let made = node.change("example.org", vec![set("www", "A", &["192.0.2.1"])]).await.unwrap();
+    let created = node.change("example.org", vec![set("www", "A", &["192.0.2.1"])]).await.unwrap();
     let before = (node.zone("example.org").await, node.list("example.org", 100).await);
-    let with = |precondition: Precondition, version, name: &str| v1::RecordSetChange {
+    let with_precondition = |precondition: Precondition, version, name: &str| v1::RecordSetChange {
         precondition: precondition.into(),
         version,
         ..set(name, "A", &["192.0.2.9"])
     };
     let other = || set("other", "A", &["192.0.2.8"]);
     for (code, change) in [
-        (Code::FailedPrecondition, with(Precondition::Absent, 0, "www")),
-        (Code::FailedPrecondition, with(Precondition::Present, 0, "missing")),
-        (Code::Aborted, with(Precondition::Present, made.version - 1, "www")),
-        (Code::Aborted, with(Precondition::None, made.version + 1, "www")),
-        (Code::InvalidArgument, with(Precondition::Absent, 3, "www")),
+        (Code::FailedPrecondition, with_precondition(Precondition::Absent, 0, "www")),
+        (Code::FailedPrecondition, with_precondition(Precondition::Present, 0, "missing")),
+        (Code::Aborted, with_precondition(Precondition::Present, created.version - 1, "www")),
+        (Code::Aborted, with_precondition(Precondition::None, created.version + 1, "www")),
+        (Code::InvalidArgument, with_precondition(Precondition::Absent, 3, "www")),
         (Code::InvalidArgument, set("www", "CNAME", &["else"])),
         (Code::InvalidArgument, set("@", "NS", &[])),
         (Code::InvalidArgument, set("@", "SOA", &["a. b. 1 2 3 4 5"])),
@@ -92,14 +92,14 @@ async fn change_whose_precondition_does_not_hold_changes_nothing() {
     }
     assert_eq!((node.zone("example.org").await, node.list("example.org", 100).await), before);
     assert!(node.dig("other.example.org", "A").is_empty());
-    let right = with(Precondition::Present, made.version, "www");
-    node.change("example.org", vec![right]).await.unwrap();
+    let valid_change = with_precondition(Precondition::Present, created.version, "www");
+    node.change("example.org", vec![valid_change]).await.unwrap();
     assert_eq!(node.dig("www.example.org", "A"), ["192.0.2.9"]);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_sent_twice_under_one_id_happens_once() {
+async fn repeated_idempotency_id_applies_once() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     let request = |address: &str| v1::ChangeRecordSetsRequest {
@@ -124,17 +124,18 @@ async fn change_sent_twice_under_one_id_happens_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn change_that_is_already_so_takes_no_serial() {
+async fn no_op_change_keeps_serial() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     let first = node.change("example.org", vec![set("www", "A", &["192.0.2.1", "192.0.2.2"])]).await.unwrap();
-    let again = node.change("example.org", vec![set("www", "A", &["192.0.2.2", "192.0.2.1"])]).await.unwrap();
-    assert_eq!(again.serial, first.serial);
+    let second =
+        node.change("example.org", vec![set("www", "A", &["192.0.2.2", "192.0.2.1"])]).await.unwrap();
+    assert_eq!(second.serial, first.serial);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_people_type_is_published_as_they_mean_it() {
+async fn user_input_shorthands_are_interpreted() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     let changes = vec![
@@ -144,17 +145,17 @@ async fn what_people_type_is_published_as_they_mean_it() {
         set("_sip._tcp", "SRV", &["0 5 5060 sip"]),
         set("www.example.com", "A", &["192.0.2.1"]),
     ];
-    let changed = node.change("example.org", changes).await.unwrap();
+    let response = node.change("example.org", changes).await.unwrap();
     assert_eq!(node.dig("example.org", "TXT"), ["\"v=spf1 mx -all\""]);
     assert_eq!(node.dig("example.org", "MX"), ["10 mail.example.net."]);
     assert_eq!(node.dig("www.example.org", "CNAME"), ["shops.example.net."]);
     assert_eq!(node.dig("_sip._tcp.example.org", "SRV"), ["0 5 5060 sip.example.org."]);
-    let notes = changed.notes.join("\n");
-    for told in [
+    let notes = response.notes.join("\n");
+    for expected in [
         "www.example.com. was read as www.example.com.example.org.",
         "sip.example.org. is inside the zone, but has no A",
     ] {
-        assert!(notes.contains(told), "{notes}");
+        assert!(notes.contains(expected), "{notes}");
     }
     let request = v1::CreateZoneRequest {
         name: "example.net".to_owned(),
@@ -166,23 +167,27 @@ async fn what_people_type_is_published_as_they_mean_it() {
     let zone = node.zones().create_zone(node.admin(request)).await.unwrap().into_inner();
     let soa = zone.soa.unwrap();
     assert_eq!((soa.mailbox.as_str(), soa.minimum_s, soa.refresh_s), ("admin.example.org.", 0, 0));
-    assert_ne!(soa.retry_s, 0, "what nobody said has its default");
+    assert_ne!(soa.retry_s, 0, "an unset field gets its default");
     assert_eq!(node.dig("example.net", "NS"), ["ns1.example.org.", "ns2.example.net."]);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ttl_is_0_or_stays_where_the_caller_says_so() {
+async fn exact_ttl_and_keep_ttl_override_default() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     let ttl = async |change: v1::RecordSetChange| {
         node.change("example.org", vec![change]).await.unwrap().record_sets[0].ttl_s
     };
-    let unsaid = |data: &str| v1::RecordSetChange { ttl_s: 0, ..set("a", "A", &[data]) };
-    assert_eq!(ttl(unsaid("192.0.2.1")).await, 300);
-    assert_eq!(ttl(v1::RecordSetChange { exact_ttl_s: Some(0), ..unsaid("192.0.2.2") }).await, 0);
-    assert_eq!(ttl(v1::RecordSetChange { keep_ttl: true, ..unsaid("192.0.2.3") }).await, 0);
-    assert_eq!(ttl(unsaid("192.0.2.4")).await, 300, "as the first release has it");
+    let without_ttl = |data: &str| v1::RecordSetChange { ttl_s: 0, ..set("a", "A", &[data]) };
+    assert_eq!(ttl(without_ttl("192.0.2.1")).await, 300);
+    assert_eq!(ttl(v1::RecordSetChange { exact_ttl_s: Some(0), ..without_ttl("192.0.2.2") }).await, 0);
+    assert_eq!(ttl(v1::RecordSetChange { keep_ttl: true, ..without_ttl("192.0.2.3") }).await, 0);
+    assert_eq!(
+        ttl(without_ttl("192.0.2.4")).await,
+        300,
+        "ttl_s 0 means the default, as in the first release"
+    );
     node.stop().await;
 }
 

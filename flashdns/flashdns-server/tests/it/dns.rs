@@ -1,4 +1,4 @@
-//! A DNS client of plain packets, since what goes over the wire is what is tested.
+//! A minimal DNS client that sends raw packets, so that tests see the wire format.
 
 use std::{
     io::{Read as _, Write as _},
@@ -36,7 +36,7 @@ pub(crate) fn query(id: u16, name: &str, rtype: &str) -> Vec<u8> {
     question.into_message().into_octets()
 }
 
-/// Reads a reply.
+/// Parses a reply.
 pub(crate) fn read(reply: &[u8]) -> Reply {
     let message = Message::from_octets(reply).unwrap();
     let header = message.header();
@@ -49,11 +49,11 @@ pub(crate) fn read(reply: &[u8]) -> Reply {
     Reply { rcode: header.rcode(), truncated: header.tc(), data }
 }
 
-/// Asks over UDP, from a socket of its own.
+/// Sends a query over UDP from a new socket.
 pub(crate) fn udp(server: SocketAddr, name: &str, rtype: &str) -> Reply {
     let socket = UdpSocket::bind((std::net::Ipv4Addr::UNSPECIFIED, 0)).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    // A connected socket takes answers only from the address that was asked.
+    // A connected socket only accepts replies from the server's address.
     socket.connect(server).unwrap();
     socket.send(&query(7, name, rtype)).unwrap();
     let mut buffer = [0; 4096];
@@ -92,7 +92,7 @@ impl Tcp {
         Some(message)
     }
 
-    pub(crate) fn ask(&mut self, name: &str, rtype: &str) -> Reply {
+    pub(crate) fn query(&mut self, name: &str, rtype: &str) -> Reply {
         self.send(&query(9, name, rtype));
         read(&self.receive().unwrap())
     }

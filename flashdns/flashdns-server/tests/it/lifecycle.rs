@@ -1,4 +1,4 @@
-//! What a person does first: makes a zone, edits it, asks, deletes it.
+//! The basic zone lifecycle: create, edit, query and delete.
 
 use domain::base::iana::Rcode;
 use flashdns_proto::v1;
@@ -10,27 +10,27 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zone_and_records_are_answered_over_udp_and_tcp_when_the_call_returns() {
+async fn changes_are_served_when_rpc_returns() {
     let node = Node::new().await;
-    assert_eq!(dns::udp(node.home.dns, "www.example.org", "A").rcode, Rcode::REFUSED);
+    assert_eq!(dns::udp(node.env.dns, "www.example.org", "A").rcode, Rcode::REFUSED);
     let zone = node.create_zone("Example.org").await;
     assert_eq!(zone.name, "example.org.");
     assert!(zone.conditions.iter().any(|condition| condition.r#type == "Served" && condition.ok), "{zone:?}");
     let changes = vec![set("www", "A", &["192.0.2.1", "192.0.2.2"]), set("*.dyn", "TXT", &["\"any\""])];
-    let changed = node.change("example.org.", changes).await.unwrap();
-    assert_eq!(changed.serial, zone.serial + 1);
+    let response = node.change("example.org.", changes).await.unwrap();
+    assert_eq!(response.serial, zone.serial + 1);
     assert_eq!(node.dig("WWW.example.org", "A"), ["192.0.2.1", "192.0.2.2"]);
     assert_eq!(node.dig("x.dyn.example.org", "TXT"), ["\"any\""]);
-    let mut tcp = Tcp::connect(node.home.dns);
-    assert_eq!(tcp.ask("www.example.org", "A").data, ["192.0.2.1", "192.0.2.2"]);
-    assert_eq!(tcp.ask("missing.example.org", "A").rcode, Rcode::NXDOMAIN);
-    let soa = tcp.ask("example.org", "SOA").data.remove(0);
-    assert!(soa.contains(&format!(" {} ", changed.serial)), "{soa}");
+    let mut tcp = Tcp::connect(node.env.dns);
+    assert_eq!(tcp.query("www.example.org", "A").data, ["192.0.2.1", "192.0.2.2"]);
+    assert_eq!(tcp.query("missing.example.org", "A").rcode, Rcode::NXDOMAIN);
+    let soa = tcp.query("example.org", "SOA").data.remove(0);
+    assert!(soa.contains(&format!(" {} ", response.serial)), "{soa}");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_names_and_zones_are_gone_when_the_call_returns() {
+async fn deletions_take_effect_when_rpc_returns() {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     for round in 0..20 {
@@ -38,25 +38,25 @@ async fn deleted_names_and_zones_are_gone_when_the_call_returns() {
         node.change("example.org", vec![set("www.deep", "A", &[&address])]).await.unwrap();
         assert_eq!(node.dig("www.deep.example.org", "A"), [address]);
         node.change("example.org", vec![set("www.deep", "A", &[])]).await.unwrap();
-        // The empty name above it is gone as well.
+        // Its empty non-terminal parent is removed too.
         for name in ["www.deep.example.org", "deep.example.org"] {
-            assert_eq!(dns::udp(node.home.dns, name, "A").rcode, Rcode::NXDOMAIN);
+            assert_eq!(dns::udp(node.env.dns, name, "A").rcode, Rcode::NXDOMAIN);
         }
     }
     let request = v1::DeleteZoneRequest { name: "example.org".to_owned(), ..Default::default() };
     node.zones().delete_zone(node.admin(request)).await.unwrap();
-    assert_eq!(dns::udp(node.home.dns, "example.org", "SOA").rcode, Rcode::REFUSED);
+    assert_eq!(dns::udp(node.env.dns, "example.org", "SOA").rcode, Rcode::REFUSED);
     let request = v1::GetZoneRequest { name: "example.org".to_owned() };
     let status = node.zones().get_zone(node.admin(request)).await.unwrap_err();
     assert_eq!(status.code(), Code::NotFound);
-    let before = node.create_zone("example.org").await;
-    assert_eq!(before.record_sets, 2, "a zone of the same name starts anew");
+    let recreated = node.create_zone("example.org").await;
+    assert_eq!(recreated.record_sets, 2, "a recreated zone has only SOA and NS");
     assert_eq!(node.log("example.org").await.len(), 1);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_have_pages_and_tokens_of_one_list_do_not_serve_another() {
+async fn lists_paginate_and_reject_foreign_tokens() {
     let node = Node::new().await;
     for name in ["b.example", "a.example", "c.example"] {
         node.create_zone(name).await;
@@ -82,7 +82,7 @@ async fn lists_have_pages_and_tokens_of_one_list_do_not_serve_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_odd_in_a_zone_is_told_when_it_is_created_shown_and_updated() {
+async fn create_get_and_update_return_notes() {
     let node = Node::new().await;
     let request = v1::CreateZoneRequest {
         name: "example.org".to_owned(),
@@ -90,22 +90,22 @@ async fn what_is_odd_in_a_zone_is_told_when_it_is_created_shown_and_updated() {
         ..Default::default()
     };
     let created = node.zones().create_zone(node.admin(request)).await.unwrap().into_inner();
-    let shown = node.zone("example.org").await;
+    let fetched = node.zone("example.org").await;
     let soa = v1::Soa { minimum_s: 7, ..Default::default() };
     let request =
         v1::UpdateZoneRequest { name: "example.org".to_owned(), soa: Some(soa), ..Default::default() };
     let updated = node.zones().update_zone(node.admin(request)).await.unwrap().into_inner();
-    let told = "example.org. NS: ns1.example.org.example.org. has the zone's name twice";
-    for zone in [created, shown, updated] {
-        assert!(zone.notes.iter().any(|note| note.starts_with(told)), "{zone:?}");
+    let expected = "example.org. NS: ns1.example.org.example.org. has the zone's name twice";
+    for zone in [created, fetched, updated] {
+        assert!(zone.notes.iter().any(|note| note.starts_with(expected)), "{zone:?}");
     }
-    let plain = node.create_zone("example.net").await;
-    assert!(plain.notes.is_empty(), "{plain:?}");
+    let clean_zone = node.create_zone("example.net").await;
+    assert!(clean_zone.notes.is_empty(), "{clean_zone:?}");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn updated_start_of_authority_is_served_and_kept_where_nothing_was_said() {
+async fn soa_update_keeps_unset_fields() {
     let node = Node::new().await;
     let before = node.create_zone("example.org").await;
     let soa = v1::Soa { minimum_s: 7, primary: "ns9".to_owned(), ..Default::default() };
@@ -118,11 +118,13 @@ async fn updated_start_of_authority_is_served_and_kept_where_nothing_was_said() 
     };
     let after = node.zones().update_zone(node.admin(request.clone())).await.unwrap().into_inner();
     assert_eq!(after.serial, before.serial + 1);
-    let (mut expected, found) = (before.soa.unwrap(), after.soa.unwrap());
-    (expected.minimum_s, expected.primary) = (7, "ns9.example.org.".to_owned());
-    assert_eq!(found, expected);
+    let mut expected = before.soa.unwrap();
+    let actual = after.soa.unwrap();
+    expected.minimum_s = 7;
+    expected.primary = "ns9.example.org.".to_owned();
+    assert_eq!(actual, expected);
     assert!(node.dig("example.org", "SOA")[0].starts_with("ns9.example.org. "));
     let status = node.zones().update_zone(node.admin(request)).await.unwrap_err();
-    assert_eq!(status.code(), Code::Aborted, "the version is one that has passed: {status:?}");
+    assert_eq!(status.code(), Code::Aborted, "the expected version is stale: {status:?}");
     node.stop().await;
 }

@@ -1,11 +1,6 @@
-//! FlashDNS as its users meet it: the whole process on free ports, called by gRPC and asked by DNS packets.
+//! Integration tests that run the whole server and use it through gRPC and DNS packets.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    reason = "what fails in a test is a failed test"
-)]
+#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
 
 mod access;
 mod changes;

@@ -1,4 +1,4 @@
-//! One FlashDNS process in this program, with a folder and an address of its own.
+//! An in-process FlashDNS server with its own temporary directory and address.
 
 use std::{
     fs,
@@ -20,13 +20,13 @@ use tonic::{Request, transport::Channel};
 
 use crate::dns;
 
-/// Longest wait for anything.
+/// Timeout for all waits.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Everything that outlives a process: its folder, its address, its credentials.
+/// The state that survives a server restart: directory, DNS address and credentials.
 #[derive(Debug)]
-pub(crate) struct Home {
-    folder: TempDir,
+pub(crate) struct NodeEnv {
+    dir: TempDir,
     pub(crate) dns: SocketAddr,
     admin: Token,
     viewer: Token,
@@ -36,11 +36,11 @@ pub(crate) struct Home {
 #[derive(Debug)]
 pub(crate) struct Node {
     process: Process,
-    pub(crate) home: Home,
+    pub(crate) env: NodeEnv,
     channel: Channel,
 }
 
-/// An address that no other test has: loopback is a whole network, and a process id has room in it.
+/// Returns a loopback address that is unique to this test, built from the process ID and a counter.
 fn address() -> SocketAddr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let [_, high, middle, low] = process::id().to_be_bytes();
@@ -49,10 +49,10 @@ fn address() -> SocketAddr {
     SocketAddr::from((ip, 5300))
 }
 
-impl Home {
-    pub(crate) fn new() -> Home {
-        let home = Home {
-            folder: TempDir::new().unwrap(),
+impl NodeEnv {
+    pub(crate) fn new() -> NodeEnv {
+        let env = NodeEnv {
+            dir: TempDir::new().unwrap(),
             dns: address(),
             admin: Token::generate(),
             viewer: Token::generate(),
@@ -60,19 +60,16 @@ impl Home {
         let entry = |name: &str, token: &Token| {
             format!("[[token]]\nname = \"{name}\"\nsha256 = \"{}\"\nrole = \"{name}\"\n", token.sha256_hex())
         };
-        let tokens = entry("admin", &home.admin) + &entry("viewer", &home.viewer);
-        fs::write(home.folder.path().join("tokens.toml"), tokens).unwrap();
-        fs::write(
-            home.folder.path().join("sealing.toml"),
-            photon_runtime::add_sealing_key("", "first").unwrap(),
-        )
-        .unwrap();
-        home
+        let tokens = entry("admin", &env.admin) + &entry("viewer", &env.viewer);
+        fs::write(env.dir.path().join("tokens.toml"), tokens).unwrap();
+        fs::write(env.dir.path().join("sealing.toml"), photon_runtime::add_sealing_key("", "first").unwrap())
+            .unwrap();
+        env
     }
 
-    /// Its configuration with the embedded backend.
+    /// The server configuration, with the embedded backend.
     pub(crate) fn config(&self) -> Config {
-        let path = |name: &str| self.folder.path().join(name);
+        let path = |name: &str| self.dir.path().join(name);
         Config {
             auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
             metadata: MetadataConfig { data_dir: Some(path("metadata")), ..MetadataConfig::default() },
@@ -84,7 +81,7 @@ impl Home {
     }
 
     pub(crate) fn checkpoint(&self) -> std::path::PathBuf {
-        self.folder.path().join("data/zones.checkpoint")
+        self.dir.path().join("data/zones.checkpoint")
     }
 
     /// Starts the process, and does not wait until it is ready.
@@ -92,26 +89,26 @@ impl Home {
         let process = Process::start::<FlashDns>(config).await.unwrap();
         let endpoint = format!("http://{}", process.grpc_address());
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
-        Node { process, home: self, channel }
+        Node { process, env: self, channel }
     }
 }
 
 impl Node {
-    /// A process with an embedded store that is ready.
+    /// Starts a server with an embedded store and waits until it is ready.
     pub(crate) async fn new() -> Node {
-        let home = Home::new();
-        let config = home.config();
-        let node = home.start(config).await;
+        let env = NodeEnv::new();
+        let config = env.config();
+        let node = env.start(config).await;
         node.ready().await;
         node
     }
 
-    /// Ends the process.
-    pub(crate) async fn stop(self) -> Home {
-        let Node { process, home, channel } = self;
+    /// Stops the server.
+    pub(crate) async fn stop(self) -> NodeEnv {
+        let Node { process, env, channel } = self;
         drop(channel);
         process.stop().await.unwrap();
-        home
+        env
     }
 
     pub(crate) async fn ready(&self) {
@@ -120,15 +117,15 @@ impl Node {
         tokio::time::timeout(TIMEOUT, ready).await.expect("ready in time").unwrap();
     }
 
-    /// Waits until the condition `zones` has a reason with this in it; whether it is met.
-    pub(crate) async fn told(&self, wanted: &str, ok: bool) {
+    /// Waits until the `zones` health condition has status `ok` and a reason that contains `expected`.
+    pub(crate) async fn wait_for_zones_condition(&self, expected: &str, ok: bool) {
         let mut readiness = self.process.health().watch();
-        let told = readiness.wait_for(|readiness| {
+        let matching = readiness.wait_for(|readiness| {
             readiness.conditions.get("zones").is_some_and(|state| {
-                state.ok == ok && state.reason.as_deref().is_some_and(|reason| reason.contains(wanted))
+                state.ok == ok && state.reason.as_deref().is_some_and(|reason| reason.contains(expected))
             })
         });
-        tokio::time::timeout(TIMEOUT, told).await.expect("told in time").unwrap();
+        tokio::time::timeout(TIMEOUT, matching).await.expect("condition reached in time").unwrap();
     }
 
     pub(crate) fn admin_address(&self) -> SocketAddr {
@@ -147,19 +144,19 @@ impl Node {
         RecordSetsClient::new(self.channel()).max_decoding_message_size(64 << 20)
     }
 
-    /// A request of the admin.
+    /// Builds a request with the admin token.
     pub(crate) fn admin<T>(&self, message: T) -> Request<T> {
-        with_token(message, &self.home.admin)
+        with_token(message, &self.env.admin)
     }
 
-    /// A request of somebody who may only read.
+    /// Builds a request with the read-only token.
     pub(crate) fn viewer<T>(&self, message: T) -> Request<T> {
-        with_token(message, &self.home.viewer)
+        with_token(message, &self.env.viewer)
     }
 
-    /// Asks over UDP for the data of a record set.
+    /// Queries over UDP and returns the answer's RDATA.
     pub(crate) fn dig(&self, name: &str, rtype: &str) -> Vec<String> {
-        dns::udp(self.home.dns, name, rtype).data
+        dns::udp(self.env.dns, name, rtype).data
     }
 
     pub(crate) async fn create_zone(&self, name: &str) -> v1::Zone {
@@ -244,7 +241,7 @@ fn with_token<T>(message: T, token: &Token) -> Request<T> {
     request
 }
 
-/// A record set as it is to be; no data: gone.
+/// Builds a record set change. Empty `data` deletes the set.
 pub(crate) fn set(name: &str, rtype: &str, data: &[&str]) -> RecordSetChange {
     RecordSetChange {
         name: name.to_owned(),

@@ -1,4 +1,4 @@
-//! A restart: what was served is served again at once, with or without the metadata store.
+//! A restarted server serves its zones immediately, with or without the metadata store.
 
 use std::fs;
 
@@ -9,12 +9,12 @@ use tonic::Code;
 
 use crate::{
     dns::{self, Tcp},
-    node::{Home, Node, set},
+    node::{Node, NodeEnv, set},
 };
 
-/// A configuration whose database is away.
-pub(crate) fn without_database(home: &Home) -> Config {
-    let config = home.config();
+/// A configuration with an unreachable metadata store.
+pub(crate) fn without_database(env: &NodeEnv) -> Config {
+    let config = env.config();
     let metadata = MetadataConfig {
         backend: Backend::Flaredb,
         data_dir: None,
@@ -25,7 +25,7 @@ pub(crate) fn without_database(home: &Home) -> Config {
     Config { metadata, ..config }
 }
 
-async fn served_and_stopped() -> Home {
+async fn stopped_node_with_zone() -> NodeEnv {
     let node = Node::new().await;
     node.create_zone("example.org").await;
     node.change("example.org", vec![set("www", "A", &["192.0.2.1"])]).await.unwrap();
@@ -33,14 +33,14 @@ async fn served_and_stopped() -> Home {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restart_answers_from_the_checkpoint_while_the_database_is_away() {
-    let home = served_and_stopped().await;
-    let config = without_database(&home);
-    let node = home.start(config).await;
+async fn restart_without_store_serves_checkpoint() {
+    let env = stopped_node_with_zone().await;
+    let config = without_database(&env);
+    let node = env.start(config).await;
     assert_eq!(node.dig("www.example.org", "A"), ["192.0.2.1"]);
-    assert_eq!(Tcp::connect(node.home.dns).ask("www.example.org", "A").data, ["192.0.2.1"]);
-    // It is not ready, says how old its zones are, and answers all the same.
-    node.told("zones are as of", false).await;
+    assert_eq!(Tcp::connect(node.env.dns).query("www.example.org", "A").data, ["192.0.2.1"]);
+    // The server reports not ready, with the age of its zones, but still answers.
+    node.wait_for_zones_condition("zones are as of", false).await;
     let status = node.change("example.org", vec![set("www", "A", &[])]).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status:?}");
     assert_eq!(node.dig("www.example.org", "A"), ["192.0.2.1"]);
@@ -48,47 +48,50 @@ async fn restart_answers_from_the_checkpoint_while_the_database_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restart_with_the_database_serves_what_it_says_now() {
-    let home = served_and_stopped().await;
-    let old = fs::read(home.checkpoint()).unwrap();
-    let config = home.config();
-    let node = home.start(config).await;
+async fn store_supersedes_stale_checkpoint() {
+    let env = stopped_node_with_zone().await;
+    let old_checkpoint = fs::read(env.checkpoint()).unwrap();
+    let config = env.config();
+    let node = env.start(config).await;
     node.ready().await;
     node.change("example.org", vec![set("www", "A", &["192.0.2.2"])]).await.unwrap();
-    let home = node.stop().await;
+    let env = node.stop().await;
     // As after a power cut: the checkpoint is older than the database.
-    fs::write(home.checkpoint(), old).unwrap();
-    let config = home.config();
-    let node = home.start(config).await;
+    fs::write(env.checkpoint(), old_checkpoint).unwrap();
+    let config = env.config();
+    let node = env.start(config).await;
     node.ready().await;
-    crate::node::wait_for("the newest is served", || node.dig("www.example.org", "A") == ["192.0.2.2"]).await;
+    crate::node::wait_for("the latest record is served", || {
+        node.dig("www.example.org", "A") == ["192.0.2.2"]
+    })
+    .await;
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_checkpoint_is_not_served() {
-    let home = served_and_stopped().await;
-    let mut bytes = fs::read(home.checkpoint()).unwrap();
+    let env = stopped_node_with_zone().await;
+    let mut bytes = fs::read(env.checkpoint()).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(home.checkpoint(), bytes).unwrap();
-    let config = without_database(&home);
-    let node = home.start(config).await;
-    assert!(dns::udp(node.home.dns, "www.example.org", "A").data.is_empty());
-    node.told("no zones yet", false).await;
-    let home = node.stop().await;
-    let config = home.config();
-    let node = home.start(config).await;
+    fs::write(env.checkpoint(), bytes).unwrap();
+    let config = without_database(&env);
+    let node = env.start(config).await;
+    assert!(dns::udp(node.env.dns, "www.example.org", "A").data.is_empty());
+    node.wait_for_zones_condition("no zones yet", false).await;
+    let env = node.stop().await;
+    let config = env.config();
+    let node = env.start(config).await;
     node.ready().await;
     assert_eq!(node.dig("www.example.org", "A"), ["192.0.2.1"]);
     node.stop().await;
 }
 
-/// Earlier releases left a checkpoint, but no record of the store.
+/// Earlier releases wrote a checkpoint but no `metadata-store.json`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_data_directory_refuses_an_empty_store() {
-    let home = served_and_stopped().await;
-    let mut config = home.config();
+    let env = stopped_node_with_zone().await;
+    let mut config = env.config();
     fs::remove_file(config.data_dir.join("metadata-store.json")).unwrap();
     config.metadata.data_dir = Some(config.data_dir.join("empty"));
 

@@ -8,7 +8,7 @@ use tonic::Code;
 
 use crate::{
     dns::Tcp,
-    node::{Home, Node, set, wait_for},
+    node::{Node, NodeEnv, set, wait_for},
     restart::without_database,
 };
 
@@ -26,23 +26,23 @@ async fn signatures_survive_a_restart_without_database_or_sealing_keys() {
     ZoneSettingsClient::new(node.channel()).enable_dnssec(node.admin(enable())).await.unwrap();
     wait_for("signed", || node.dig("www.example.org", "RRSIG").len() == 2).await;
     let signatures = node.dig("www.example.org", "RRSIG");
-    let mut home = node.stop().await;
+    let mut env = node.stop().await;
 
-    let config = without_database(&home);
-    let node = home.start(config).await;
+    let config = without_database(&env);
+    let node = env.start(config).await;
     assert_eq!(node.dig("www.example.org", "RRSIG"), signatures);
-    home = node.stop().await;
+    env = node.stop().await;
 
-    let config = Config { sealing_keys_file: None, ..home.config() };
-    let node = home.start(config).await;
+    let config = Config { sealing_keys_file: None, ..env.config() };
+    let node = env.start(config).await;
     node.ready().await;
     while !node.zone(ZONE).await.conditions[0].message.contains("sealing_keys_file") {}
     assert_eq!(node.dig("www.example.org", "RRSIG"), signatures);
-    home = node.stop().await;
+    env = node.stop().await;
 
-    std::fs::remove_file(home.checkpoint()).unwrap();
-    let config = home.config();
-    let node = home.start(config).await;
+    std::fs::remove_file(env.checkpoint()).unwrap();
+    let config = env.config();
+    let node = env.start(config).await;
     node.ready().await;
     assert_eq!(node.dig("www.example.org", "RRSIG"), signatures);
     node.stop().await;
@@ -118,14 +118,15 @@ async fn concurrent_acme_challenges_share_a_name() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_over_its_connection_limit_is_disconnected() {
-    let home = Home::new();
-    let mut config = home.config();
-    (config.dns.rate_limit_exempt, config.dns.tcp_connections_per_client_max) = (Vec::new(), 1);
+    let env = NodeEnv::new();
+    let mut config = env.config();
+    config.dns.rate_limit_exempt = Vec::new();
+    config.dns.tcp_connections_per_client_max = 1;
     config.dns.tcp_idle_timeout_ms = 60_000;
-    let node = home.start(config).await;
-    let mut first = Tcp::connect(node.home.dns);
-    let answer = first.ask(ZONE, "SOA");
-    assert_eq!(Tcp::connect(node.home.dns).receive(), None);
-    assert_eq!(first.ask(ZONE, "SOA"), answer);
+    let node = env.start(config).await;
+    let mut first = Tcp::connect(node.env.dns);
+    let reply = first.query(ZONE, "SOA");
+    assert_eq!(Tcp::connect(node.env.dns).receive(), None);
+    assert_eq!(first.query(ZONE, "SOA"), reply);
     node.stop().await;
 }

@@ -18,7 +18,7 @@ use crate::{
 
 const ZONE: &str = "a.example";
 
-async fn limit(cloud: &Cloud, zones: u64, record_sets: u64, bytes: u64) {
+async fn set_limits(cloud: &Cloud, zones: u64, record_sets: u64, bytes: u64) {
     let message = v1::SetQuotaRequest {
         project: "a".to_owned(),
         zones_max: Some(zones),
@@ -36,7 +36,7 @@ async fn quota(cloud: &Cloud) -> v1::Quota {
 async fn quota_limits_growth_and_matches_a_recount() {
     let cloud = Cloud::start().await;
     let a = &cloud.a;
-    limit(&cloud, 1, 4, 2_000).await;
+    set_limits(&cloud, 1, 4, 2_000).await;
     assert_eq!(cloud.import(a, ZONE, "$GENERATE 1-3 h$ TXT x").await, Code::ResourceExhausted);
     assert_eq!(cloud.count(keys::RECORD_SETS).await, 0);
     assert_eq!(cloud.import(a, ZONE, "$GENERATE 1-2 h$ TXT x").await, Code::Ok);
@@ -45,14 +45,15 @@ async fn quota_limits_growth_and_matches_a_recount() {
     assert_eq!(cloud.set(a, ZONE, &format!("h1 TXT {}", "x".repeat(2_000))).await, Code::ResourceExhausted);
     assert_eq!(cloud.set(a, ZONE, "h1 TXT longer").await, Code::Ok);
 
-    limit(&cloud, 0, 0, 0).await;
+    set_limits(&cloud, 0, 0, 0).await;
     assert_eq!(cloud.set(a, ZONE, "h2 TXT").await, Code::Ok);
-    let counted = quota(&cloud).await;
+    let initial_quota = quota(&cloud).await;
     assert_eq!(cloud.assign(ZONE, "b").await, Code::Ok);
     assert_eq!(quota(&cloud).await, v1::Quota::default());
     assert_eq!(cloud.assign(ZONE, "a").await, Code::Ok);
-    let raised = v1::Quota { zones_max: 1, record_sets_max: 3, bytes_max: counted.bytes, ..counted };
-    assert_eq!(quota(&cloud).await, raised);
+    let raised_quota =
+        v1::Quota { zones_max: 1, record_sets_max: 3, bytes_max: initial_quota.bytes, ..initial_quota };
+    assert_eq!(quota(&cloud).await, raised_quota);
     assert_eq!(cloud.delete(a, ZONE).await, Code::Ok);
     assert_eq!(quota(&cloud).await.bytes, 0);
 }
@@ -93,8 +94,8 @@ async fn imports_are_bounded_without_the_sweeper() {
     assert_eq!(cloud.import(a, ZONE, "").await, Code::ResourceExhausted);
 
     let api = cloud.api.admit(a, Action::Write).unwrap();
-    let _running = api.import_turn().await.unwrap();
-    let mut waiting = Box::pin(api.import_turn());
+    let _running = api.acquire_import_permit().await.unwrap();
+    let mut waiting = Box::pin(api.acquire_import_permit());
     assert!(waiting.as_mut().now_or_never().is_none());
     assert_eq!(cloud.import(b, "b.example", "").await, Code::Ok);
 }
@@ -106,13 +107,13 @@ async fn project_gets_a_quarter_of_the_transfers_and_updates() {
     assert_eq!(cloud.create(a, ZONE).await, Code::Ok);
     assert_eq!(cloud.create(b, "b.example").await, Code::Ok);
     photon_testkit::wait_until("both zones", || primary.directory.all().len() == 2).await;
-    let [own, other] =
-        [ZONE, "b.example"].map(|name| primary.directory.get(&Name::parse(name).unwrap()).unwrap());
+    let zone_a = primary.directory.get(&Name::parse(ZONE).unwrap()).unwrap();
+    let zone_b = primary.directory.get(&Name::parse("b.example").unwrap()).unwrap();
     let message = Message::default();
     let client = std::net::IpAddr::from([192, 0, 2, 1]);
 
     let mut transfers = Vec::new();
-    for zone in [&own, &own, &own, &own, &own, &other] {
+    for zone in [&zone_a, &zone_a, &zone_a, &zone_a, &zone_a, &zone_b] {
         transfers.push(primary.transfer(zone, &message, client, Transport::Tcp).await);
     }
     let started: Vec<bool> = transfers.iter().map(Result::is_ok).collect();
@@ -128,10 +129,10 @@ async fn project_gets_a_quarter_of_the_transfers_and_updates() {
         names: Vec::new(),
         types: Vec::new(),
     };
-    let _stalled = primary.editor.queue(&own.name()).await;
+    let _stalled = primary.editor.lock_zone(&zone_a.name()).await;
     let mut updates: Vec<_> =
-        (0..32).map(|_| Box::pin(primary.update(&own, &key, &message, client))).collect();
+        (0..32).map(|_| Box::pin(primary.update(&zone_a, &key, &message, client))).collect();
     assert!(updates.iter_mut().all(|update| update.as_mut().now_or_never().is_none()));
-    assert_eq!(primary.update(&own, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
-    assert_ne!(primary.update(&other, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
+    assert_eq!(primary.update(&zone_a, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
+    assert_ne!(primary.update(&zone_b, &key, &message, client).now_or_never(), Some(Rcode::ServFail));
 }

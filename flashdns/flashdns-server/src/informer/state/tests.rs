@@ -1,4 +1,4 @@
-//! Following revisions and listing anew have to lead to the same zones, whatever happened in which order.
+//! Applying revisions and relisting must yield the same zones for any sequence of changes.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use proptest::prelude::*;
 use super::*;
 use crate::{editor::ZoneName, metadata::encode, metadata::records::SoaRecord};
 
-/// The records of a store, and the revisions that made them.
+/// A fake store that groups writes into revisions.
 #[derive(Debug, Default)]
 struct Store {
     records: BTreeMap<String, Record>,
     version: u64,
     pending: BTreeMap<String, Option<Bytes>>,
-    /// The generation of each zone, and the one that it will have next.
+    /// The current generation of each zone. `next` holds the staged one.
     roots: [Option<Id>; 2],
     next: [Option<Id>; 2],
 }
@@ -76,14 +76,15 @@ impl Store {
         self.delete(zone_name(zone).key());
     }
 
-    /// A row of the generation that the zone has, or will have; `data` 0 deletes it.
+    /// Writes a row to the zone's current or staged generation. `data` 0 deletes the row.
     fn row(&mut self, zone: usize, staged: bool, owner: usize, data: u8) {
         let next = *self.next[zone].get_or_insert_with(Id::random);
         let root = self.roots[zone].filter(|_| !staged).unwrap_or(next);
         let name =
             [".one.example.", "a.b.one.example.", "*.two.example.", "two.example.", "x.elsewhere."][owner];
         let name = name.trim_start_matches('.');
-        let (wire, rtype) = (Name::parse(name).unwrap(), ["A", "TXT"][usize::from(data % 2)]);
+        let wire = Name::parse(name).unwrap();
+        let rtype = ["A", "TXT"][usize::from(data % 2)];
         let key = keys::record_set(root, wire.as_wire(), rtype);
         if data == 0 {
             return self.delete(key);
@@ -94,7 +95,7 @@ impl Store {
         self.put(key, encode(&set).unwrap());
     }
 
-    /// Everything since the last revision, as one.
+    /// Commits all pending writes as one revision.
     fn revision(&mut self) -> Revision {
         self.version += 1;
         let version = Version(self.version);
@@ -109,7 +110,7 @@ impl Store {
         Revision { version, events }
     }
 
-    /// What a list of the store leads to.
+    /// Builds the state from a full listing.
     fn listed(&self) -> State {
         let mut loading = Loading::default();
         self.records.values().cloned().for_each(|record| loading.add(record));
@@ -117,11 +118,11 @@ impl Store {
     }
 }
 
-/// What is served, in a form that can be compared.
+/// The served record sets of each zone, sorted for comparison.
 fn served(state: &State) -> BTreeMap<String, Vec<RrSet>> {
     let sets = |zone: &Arc<Zone>| {
         let mut sets: Vec<RrSet> = zone.rrsets().collect();
-        sets.sort_by(|one, other| (&one.owner, one.rtype).cmp(&(&other.owner, other.rtype)));
+        sets.sort_by(|left, right| (&left.owner, left.rtype).cmp(&(&right.owner, right.rtype)));
         sets
     };
     state.zones().iter().map(|ZoneVersion { zone, .. }| (zone.name().to_string(), sets(zone))).collect()
@@ -155,8 +156,9 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn following_leads_to_what_listing_leads_to(steps in prop::collection::vec(step(), 1..60)) {
-        let (mut store, mut followed) = (Store::default(), State::default());
+    fn watched_state_equals_listed_state(steps in prop::collection::vec(step(), 1..60)) {
+        let mut store = Store::default();
+        let mut followed = State::default();
         let mut merges = Vec::new();
         for (serial, step) in (1..).zip(steps) {
             match step {
@@ -188,17 +190,18 @@ impl State {
         self.zones.keys().filter_map(|key| self.zone(key)).collect()
     }
 
-    /// As if every overlay had grown.
+    /// Starts a merge for every zone, regardless of overlay size.
     fn force_merges(&mut self) -> Vec<Merge> {
         let zones = self.zones.iter_mut();
-        let begun =
+        let merges =
             zones.filter_map(|(key, zone)| Some(Merge { key: key.clone(), zone: zone.force_merge()? }));
-        begun.collect()
+        merges.collect()
     }
 }
 
 fn one_zone() -> (Store, State) {
-    let (mut store, mut state) = (Store::default(), State::default());
+    let mut store = Store::default();
+    let mut state = State::default();
     store.put_zone(0, false, 1);
     store.row(0, false, 1, 2);
     state.apply(&store.revision());
@@ -210,7 +213,7 @@ fn problem(state: &State) -> Option<String> {
 }
 
 #[test]
-fn row_that_cannot_be_read_is_told_and_the_zone_keeps_what_it_had() {
+fn unreadable_row_is_reported_and_old_data_is_served() {
     let (mut store, mut state) = one_zone();
     let before = served(&state);
     let key =
@@ -226,7 +229,7 @@ fn row_that_cannot_be_read_is_told_and_the_zone_keeps_what_it_had() {
 }
 
 #[test]
-fn zone_that_cannot_be_read_is_told_and_keeps_what_it_had() {
+fn unreadable_zone_is_reported_and_old_data_is_served() {
     let (mut store, mut state) = one_zone();
     let before = served(&state);
     store.put(zone_name(0).key(), Bytes::from_static(b"{}"));
@@ -239,7 +242,7 @@ fn zone_that_cannot_be_read_is_told_and_keeps_what_it_had() {
 }
 
 #[test]
-fn row_under_another_ones_key_is_not_served() {
+fn row_under_wrong_key_is_not_served() {
     let (mut store, mut state) = one_zone();
     let key =
         keys::record_set(store.roots[0].unwrap(), Name::parse("other.one.example").unwrap().as_wire(), "A");
@@ -251,7 +254,7 @@ fn row_under_another_ones_key_is_not_served() {
 }
 
 #[test]
-fn one_set_that_is_refused_holds_back_no_other() {
+fn rejected_set_does_not_block_others() {
     let (mut store, mut state) = one_zone();
     store.row(0, false, 4, 2);
     store.row(0, false, 0, 2);
@@ -270,13 +273,13 @@ fn one_set_that_is_refused_holds_back_no_other() {
 }
 
 #[test]
-fn checkpoint_brings_back_what_was_served() {
+fn checkpoint_restores_served_zones() {
     let (mut store, mut state) = one_zone();
     store.put_zone(1, false, 7);
     store.row(1, false, 3, 3);
     state.apply(&store.revision());
-    let folder = tempfile::tempdir().unwrap();
-    let checkpoints = crate::checkpoint::CheckpointStore::open(folder.path()).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let checkpoints = crate::checkpoint::CheckpointStore::open(dir.path()).unwrap();
     checkpoints.save_zones(state.version(), 1, &state.zones()).unwrap();
     let restored = State::restore(checkpoints.load().unwrap().unwrap());
     assert_eq!(served(&restored), served(&state));
