@@ -1,4 +1,4 @@
-//! Checksums that can be put together from those of parts, as S3's headers have them.
+//! CRC checksums in S3 headers. An object's CRC can be computed from the CRCs of its parts.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crc_fast::{CrcAlgorithm, checksum_combine};
@@ -6,48 +6,48 @@ use http::HeaderMap;
 
 use crate::objects::text;
 
-/// The one that is sent with data, and that AWS keeps where nobody wants another.
+/// The checksum header sent with uploads. CRC64NVME is also AWS's default.
 pub(crate) const CRC64: &str = "x-amz-checksum-crc64nvme";
 
-const KINDS: [(&str, CrcAlgorithm); 3] = [
+const CRC_HEADERS: [(&str, CrcAlgorithm); 3] = [
     (CRC64, CrcAlgorithm::Crc64Nvme),
     ("x-amz-checksum-crc32c", CrcAlgorithm::Crc32Iscsi),
     ("x-amz-checksum-crc32", CrcAlgorithm::Crc32IsoHdlc),
 ];
 
-/// A checksum of some data, with its function.
+/// A CRC value and its algorithm.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Crc {
-    /// The function.
+    /// The CRC algorithm.
     pub algorithm: CrcAlgorithm,
-    /// Its result.
+    /// The checksum.
     pub value: u64,
 }
 
 impl Crc {
-    /// What an answer says of a whole object, unless it is of a kind that only its parts have.
-    pub fn stated(headers: &HeaderMap) -> Option<Self> {
-        let of_kind = |(name, algorithm)| Some(Self { algorithm, value: parse(text(headers, name)?)? });
-        KINDS.into_iter().find_map(of_kind)
+    /// Reads the full-object CRC from response headers. Composite checksums are ignored.
+    pub fn from_headers(headers: &HeaderMap) -> Option<Self> {
+        let from_header = |(name, algorithm)| Some(Self { algorithm, value: parse(text(headers, name)?)? });
+        CRC_HEADERS.into_iter().find_map(from_header)
     }
 
-    /// Whether the data has this checksum that came in parts, each with a checksum and a length.
-    pub fn is_of(self, parts: impl IntoIterator<Item = (u64, u64)>) -> bool {
-        let joined = |before, (crc, bytes)| checksum_combine(self.algorithm, before, crc, bytes);
+    /// Returns true if the parts, given as `(crc, length)`, combine to this checksum.
+    pub fn matches_parts(self, parts: impl IntoIterator<Item = (u64, u64)>) -> bool {
+        let combine = |prefix_crc, (crc, bytes)| checksum_combine(self.algorithm, prefix_crc, crc, bytes);
         let mut parts = parts.into_iter();
         let first = parts.next().map_or(0, |(crc, _)| crc);
-        parts.fold(first, joined) == self.value
+        parts.fold(first, combine) == self.value
     }
 }
 
-/// The most significant byte comes first. A checksum of checksums has the number of parts behind it, and is none here.
+/// Decodes a big-endian Base64 CRC. Returns `None` for a composite checksum, which ends in a part count.
 pub(crate) fn parse(text: &str) -> Option<u64> {
     let bytes = STANDARD.decode(text).ok().filter(|bytes| matches!(bytes.len(), 4 | 8))?;
     Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
 }
 
-/// A CRC64 as a header has it.
-pub(crate) fn print(crc: u64) -> String {
+/// Encodes a CRC64 as a header value.
+pub(crate) fn encode(crc: u64) -> String {
     STANDARD.encode(crc.to_be_bytes())
 }
 
@@ -57,34 +57,34 @@ mod tests {
 
     use super::*;
 
-    fn stated(name: &'static str, value: &'static str) -> Option<Crc> {
+    fn crc_from_header(name: &'static str, value: &'static str) -> Option<Crc> {
         let header = (HeaderName::from_static(name), HeaderValue::from_static(value));
-        Crc::stated(&HeaderMap::from_iter([header]))
+        Crc::from_headers(&HeaderMap::from_iter([header]))
     }
 
     /// The check values of the CRC catalogue, for "123456789".
     #[test]
-    fn whole_is_compared_by_its_parts() {
+    fn part_crcs_combine_to_object_crc() {
         for (name, value) in [
             ("x-amz-checksum-crc32", "y/Q5Jg=="),
             ("x-amz-checksum-crc32c", "4waSgw=="),
             ("x-amz-checksum-crc64nvme", "rosUhgp5mIg="),
         ] {
-            let stated = stated(name, value).unwrap();
+            let expected = crc_from_header(name, value).unwrap();
             let part = |data: &[u8]| {
-                let mut crc = crc_fast::Digest::new(stated.algorithm);
+                let mut crc = crc_fast::Digest::new(expected.algorithm);
                 crc.update(data);
                 (crc.finalize(), data.len() as u64)
             };
-            assert!(stated.is_of([part(b"123456789")]), "{name}");
-            assert!(stated.is_of([part(b"12"), part(b"34567"), part(b"89")]), "{name}");
-            assert!(!stated.is_of([part(b"34567"), part(b"12"), part(b"89")]), "{name}");
+            assert!(expected.matches_parts([part(b"123456789")]), "{name}");
+            assert!(expected.matches_parts([part(b"12"), part(b"34567"), part(b"89")]), "{name}");
+            assert!(!expected.matches_parts([part(b"34567"), part(b"12"), part(b"89")]), "{name}");
         }
     }
 
     #[test]
-    fn checksum_of_checksums_is_none_of_the_data() {
-        assert_eq!(stated("x-amz-checksum-crc32", "y/Q5Jg==-3"), None);
-        assert_eq!(stated("x-amz-checksum-sha1", "98O8HYCOBHMq32eZZczDTKeuNEE="), None);
+    fn composite_and_sha_checksums_are_ignored() {
+        assert_eq!(crc_from_header("x-amz-checksum-crc32", "y/Q5Jg==-3"), None);
+        assert_eq!(crc_from_header("x-amz-checksum-sha1", "98O8HYCOBHMq32eZZczDTKeuNEE="), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Connections to S3: kept for the next request, and under TLS with whoever is trusted.
+//! The HTTP connection pool and its TLS configuration.
 
 use std::{fmt::Display, fs, path::PathBuf, sync::Arc, time::Duration};
 
@@ -13,46 +13,45 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
 };
 
-use crate::payload::Sent;
+use crate::payload::RequestBody;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Servers close connections that nobody uses; who is first has no broken request.
-const IDLE_MAX: Duration = Duration::from_secs(10);
+/// Closing idle connections before the server does avoids sending a request on one that is being closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) type Http = Client<HttpsConnector<HttpConnector>, Sent>;
+pub(crate) type Http = Client<HttpsConnector<HttpConnector>, RequestBody>;
 
-/// Whose certificates are believed.
+/// The certificate authorities to trust.
 #[derive(Clone, Debug)]
 pub enum Trusted {
-    /// Those of the authorities in this file (PEM), and no others.
+    /// Only the CAs in this PEM file.
     Ca(PathBuf),
-    /// The same, with the contents of the file.
+    /// Only the CAs in this PEM text.
     Pem(String),
-    /// Those that this machine believes.
+    /// The system trust store.
     System,
 }
 
-/// Why there is no client: what it was given cannot be used.
+/// An error in the client's configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It is something else, or has a path.
+    /// The endpoint is not an HTTP(S) URL, or has a path.
     #[error("{0:?} is not a valid S3 endpoint, expected https://host:port")]
     Address(String),
-    /// The file has no certificate of an authority, or cannot be read.
+    /// The CA file is unreadable or has no valid certificate.
     #[error("{} cannot be used as a CA: {why}", file.display())]
     Ca {
-        /// Which one.
+        /// The CA file.
         file: PathBuf,
-        /// For people.
+        /// A human-readable reason.
         why: String,
     },
-    /// The library says no.
+    /// The TLS library rejected the configuration.
     #[error("TLS cannot be used: {0}")]
     Tls(String),
 }
 
-/// # Errors
-/// When the file holds no authority.
+/// Builds the HTTP client. Fails if the CA file is unusable.
 pub(crate) fn open(trusted: &Trusted) -> Result<Http, OpenError> {
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
@@ -60,19 +59,19 @@ pub(crate) fn open(trusted: &Trusted) -> Result<Http, OpenError> {
         .with_root_certificates(roots(trusted)?)
         .with_no_client_auth();
     let mut tcp = HttpConnector::new();
-    // Both schemes come here; TLS is put around one of them.
+    // Accept `https` URLs too: the TLS connector wraps this one.
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
     let mut client = Client::builder(TokioExecutor::new());
-    client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
+    client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
     Ok(client.build(HttpsConnector::from((tcp, config))))
 }
 
-/// What a connection says of its failure, with the advice where it is about a certificate.
-pub(crate) fn explain(words: &str, advice: &str) -> String {
-    let is_stranger = words.contains("certificate") && !advice.is_empty();
-    if is_stranger { format!("{words}; {advice}") } else { words.to_owned() }
+/// Appends the hint to a connection error if the error is about a certificate.
+pub(crate) fn add_certificate_hint(message: &str, hint: &str) -> String {
+    let needs_hint = message.contains("certificate") && !hint.is_empty();
+    if needs_hint { format!("{message}; {hint}") } else { message.to_owned() }
 }
 
 fn roots(trusted: &Trusted) -> Result<RootCertStore, OpenError> {
@@ -85,10 +84,11 @@ fn roots(trusted: &Trusted) -> Result<RootCertStore, OpenError> {
             return Ok(roots);
         }
     };
-    let wrong = |why: &dyn Display| OpenError::Ca { file: file.clone(), why: why.to_string() };
-    let pem = pem.map_err(|error| wrong(&error))?;
+    let ca_error = |reason: &dyn Display| OpenError::Ca { file: file.clone(), why: reason.to_string() };
+    let pem = pem.map_err(|error| ca_error(&error))?;
     for certificate in CertificateDer::pem_slice_iter(&pem) {
-        roots.add(certificate.map_err(|error| wrong(&error))?).map_err(|error| wrong(&error))?;
+        let certificate = certificate.map_err(|error| ca_error(&error))?;
+        roots.add(certificate).map_err(|error| ca_error(&error))?;
     }
-    if roots.is_empty() { Err(wrong(&"it has no certificate")) } else { Ok(roots) }
+    if roots.is_empty() { Err(ca_error(&"it has no certificate")) } else { Ok(roots) }
 }

@@ -1,6 +1,6 @@
 //! The endpoint and signing region of a bucket.
 //!
-//! Clouds with several regions answer a request that came to the wrong one with the name of the right one, or with an address.
+//! A multi-region service responds to a request in the wrong region with the correct region or endpoint.
 
 use std::fmt;
 
@@ -12,10 +12,10 @@ use http::{
 
 use crate::{objects::text, xml::Element};
 
-/// AWS has an address for each region.
+/// AWS has one endpoint per region under this domain.
 const AWS: &str = "amazonaws.com";
 
-/// An address of S3 and its region.
+/// An S3 endpoint and its signing region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct BucketEndpoint {
     pub(crate) scheme: Scheme,
@@ -24,7 +24,7 @@ pub(crate) struct BucketEndpoint {
 }
 
 impl BucketEndpoint {
-    /// Reads `https://host:port`; there is no S3 behind a path.
+    /// Parses `https://host:port`. URLs with a path are rejected.
     pub(crate) fn parse(endpoint: &str, region: &str) -> Option<Self> {
         let parts = endpoint.parse::<Uri>().ok()?.into_parts();
         let scheme = parts.scheme.filter(|scheme| *scheme == Scheme::HTTPS || *scheme == Scheme::HTTP)?;
@@ -33,33 +33,44 @@ impl BucketEndpoint {
         is_bare.then(|| Self { scheme, authority, region: region.to_owned() })
     }
 
-    /// Where an answer says that a bucket is, if that is somewhere else. Nobody is followed out of TLS.
-    pub(crate) fn corrected(&self, bucket: &str, headers: &HeaderMap, error: &Element) -> Option<Self> {
-        let named = text(headers, "x-amz-bucket-region").unwrap_or_else(|| error.text_of("Region"));
-        // MinIO has it in its message alone, in the words of AWS.
-        let told = error.text_of("Message").split_once("expecting '").map_or("", |(_, told)| told);
-        let region = if named.is_empty() { told.split('\'').next().unwrap_or_default() } else { named };
-        let mut new = self.clone();
+    /// Returns the endpoint that an error response redirects to, if it differs. Never downgrades from HTTPS
+    /// to HTTP.
+    pub(crate) fn redirect_target(&self, bucket: &str, headers: &HeaderMap, error: &Element) -> Option<Self> {
+        let explicit_region =
+            text(headers, "x-amz-bucket-region").unwrap_or_else(|| error.child_text("Region"));
+        // MinIO gives the region only in the message, using AWS's wording.
+        let message_tail = error
+            .child_text("Message")
+            .split_once("expecting '")
+            .map_or("", |(_, message_tail)| message_tail);
+        let region = if explicit_region.is_empty() {
+            message_tail.split('\'').next().unwrap_or_default()
+        } else {
+            explicit_region
+        };
+        let mut target = self.clone();
         if !region.is_empty() {
-            region.clone_into(&mut new.region);
+            region.clone_into(&mut target.region);
         }
-        if let Some((scheme, authority)) = text(headers, LOCATION.as_str()).and_then(|to| address(to, bucket))
+        if let Some((scheme, authority)) =
+            text(headers, LOCATION.as_str()).and_then(|to| path_style_origin(to, bucket))
         {
-            (new.scheme, new.authority) = (scheme, authority);
-        } else if let Some(at) = self.authority.as_str().find(AWS).filter(|_| new.region != self.region) {
+            target.scheme = scheme;
+            target.authority = authority;
+        } else if let Some(at) = self.authority.as_str().find(AWS).filter(|_| target.region != self.region) {
             let domain = self.authority.as_str().get(at..)?;
-            new.authority = format!("s3.{}.{domain}", new.region).parse().ok()?;
+            target.authority = format!("s3.{}.{domain}", target.region).parse().ok()?;
         }
-        let is_exposed = self.scheme == Scheme::HTTPS && new.scheme != Scheme::HTTPS;
-        (new != *self && !is_exposed).then_some(new)
+        let is_downgrade = self.scheme == Scheme::HTTPS && target.scheme != Scheme::HTTPS;
+        (target != *self && !is_downgrade).then_some(target)
     }
 }
 
-/// The address of a link that has the bucket in its path, as our requests do.
-fn address(link: &str, bucket: &str) -> Option<(Scheme, Authority)> {
-    let uri: Uri = link.parse().ok()?;
-    let named = uri.path().strip_prefix('/')?.split('/').next()?;
-    let parts = (named == bucket).then(|| uri.clone().into_parts())?;
+/// Returns the scheme and authority of a path-style URL for `bucket`.
+fn path_style_origin(url: &str, bucket: &str) -> Option<(Scheme, Authority)> {
+    let uri: Uri = url.parse().ok()?;
+    let first_segment = uri.path().strip_prefix('/')?.split('/').next()?;
+    let parts = (first_segment == bucket).then(|| uri.clone().into_parts())?;
     parts.scheme.zip(parts.authority)
 }
 
@@ -75,49 +86,55 @@ mod tests {
 
     use super::*;
 
-    fn place(endpoint: &str, region: &str) -> BucketEndpoint {
+    fn parse_endpoint(endpoint: &str, region: &str) -> BucketEndpoint {
         BucketEndpoint::parse(endpoint, region).unwrap()
     }
 
     #[test]
-    fn only_addresses_without_a_path_are_taken() {
+    fn parse_accepts_only_bare_http_urls() {
         for (endpoint, address) in
             [("https://s3.test", "https://s3.test"), ("http://[::1]:9000/", "http://[::1]:9000")]
         {
-            assert_eq!(place(endpoint, "eu").to_string(), address);
+            assert_eq!(parse_endpoint(endpoint, "eu").to_string(), address);
         }
-        for wrong in
+        for invalid in
             ["s3.test", "s3.test:9000", "ftp://s3.test", "https://s3.test/minio", "https://a:b@s3.test"]
         {
-            assert_eq!(BucketEndpoint::parse(wrong, "eu"), None, "{wrong}");
+            assert_eq!(BucketEndpoint::parse(invalid, "eu"), None, "{invalid}");
         }
     }
 
     #[test]
     fn requests_follow_a_bucket_to_its_region() {
-        let (nothing, aws) = (HeaderMap::new(), place("https://s3.amazonaws.com", "us-east-1"));
-        let named = "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>";
-        let named = Element::parse(named).unwrap();
-        let moved = aws.corrected("photos", &nothing, &named);
-        assert_eq!(moved, Some(place("https://s3.eu-west-1.amazonaws.com", "eu-west-1")));
-        assert_eq!(moved.unwrap().corrected("photos", &nothing, &named), None);
-        let told = "<Error><Message>The region is wrong; expecting 'eu-west-1'.</Message></Error>";
-        for error in [named, Element::parse(told).unwrap()] {
-            let moved = place("https://minio.test:9000", "us-east-1").corrected("photos", &nothing, &error);
-            assert_eq!(moved, Some(place("https://minio.test:9000", "eu-west-1")));
+        let no_headers = HeaderMap::new();
+        let aws = parse_endpoint("https://s3.amazonaws.com", "us-east-1");
+        let region_error =
+            "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>";
+        let region_error = Element::parse(region_error).unwrap();
+        let target = aws.redirect_target("photos", &no_headers, &region_error);
+        assert_eq!(target, Some(parse_endpoint("https://s3.eu-west-1.amazonaws.com", "eu-west-1")));
+        assert_eq!(target.unwrap().redirect_target("photos", &no_headers, &region_error), None);
+        let message_error = "<Error><Message>The region is wrong; expecting 'eu-west-1'.</Message></Error>";
+        for error in [region_error, Element::parse(message_error).unwrap()] {
+            let target = parse_endpoint("https://minio.test:9000", "us-east-1").redirect_target(
+                "photos",
+                &no_headers,
+                &error,
+            );
+            assert_eq!(target, Some(parse_endpoint("https://minio.test:9000", "eu-west-1")));
         }
     }
 
     #[test]
-    fn links_are_followed_but_not_out_of_tls() {
-        let sent = |from: &str, to: &'static str| {
+    fn redirects_never_downgrade_to_http() {
+        let redirect = |from: &str, to: &'static str| {
             let headers = HeaderMap::from_iter([(LOCATION, HeaderValue::from_static(to))]);
-            place(from, "eu").corrected("photos", &headers, &Element::default())
+            parse_endpoint(from, "eu").redirect_target("photos", &headers, &Element::default())
         };
-        let other = Some(place("https://b.test", "eu"));
-        assert_eq!(sent("https://a.test", "https://b.test/photos/cat.jpg?x"), other);
-        assert_eq!(sent("https://a.test", "http://b.test/photos/cat.jpg"), None);
-        // The bucket is in the name of the host, where our requests do not have it.
-        assert_eq!(sent("https://a.test", "https://photos.b.test/cat.jpg"), None);
+        let other = Some(parse_endpoint("https://b.test", "eu"));
+        assert_eq!(redirect("https://a.test", "https://b.test/photos/cat.jpg?x"), other);
+        assert_eq!(redirect("https://a.test", "http://b.test/photos/cat.jpg"), None);
+        // Virtual-hosted URLs are ignored, because this client uses path style.
+        assert_eq!(redirect("https://a.test", "https://photos.b.test/cat.jpg"), None);
     }
 }

@@ -4,61 +4,62 @@ use std::io;
 
 use http::StatusCode;
 
-use crate::{SILENCE, xml::Element};
+use crate::{STALL_TIMEOUT, xml::Element};
 
-/// Codes of failures that pass, whatever their status.
-const PASSING: [&str; 3] = ["OperationAborted", "RequestTimeout", "SlowDown"];
+/// Error codes that are retryable regardless of the HTTP status.
+const RETRYABLE_CODES: [&str; 3] = ["OperationAborted", "RequestTimeout", "SlowDown"];
 
 /// A request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum S3Error {
-    /// The server says no.
+    /// The server returned an error response.
     #[error("{message} ({code})")]
     Refused {
-        /// Of HTTP.
+        /// The HTTP status.
         status: StatusCode,
-        /// S3's word for it.
+        /// The S3 error code.
         code: String,
-        /// What people are told.
+        /// A human-readable description.
         message: String,
     },
-    /// No connection, or one that broke.
+    /// The connection could not be established or was lost.
     #[error("{at} is unreachable: {why}")]
     Unreached {
-        /// The address.
+        /// The endpoint.
         at: String,
-        /// What the connection said.
+        /// The connection error.
         why: String,
-        /// It has answered before.
+        /// Whether the client has received a response before.
         is_known: bool,
     },
-    /// Neither side said anything.
-    #[error("{at} timed out after {} s", SILENCE.as_secs())]
+    /// The request timed out because no data was transferred.
+    #[error("{at} timed out after {} s", STALL_TIMEOUT.as_secs())]
     Silent {
-        /// The address.
+        /// The endpoint.
         at: String,
     },
-    /// The bucket is at another address, which is known from now on.
+    /// The request was redirected. The next attempt uses the new endpoint.
     #[error("too many redirects")]
     Elsewhere,
-    /// Data on its way from a server.
+    /// Reading the response body failed.
     #[error("the response was interrupted")]
     Broken(#[source] io::Error),
-    /// Data that came is not what it should be.
+    /// The data does not match its checksum.
     #[error("the data was corrupted in transit")]
     Changed,
-    /// An answer that S3 does not give.
+    /// The response is not valid S3.
     #[error("invalid response: {0}")]
     Strange(String),
-    /// Data of this machine.
+    /// Reading the local data failed.
     #[error("the data cannot be read")]
     Unread(#[source] io::Error),
 }
 
 impl S3Error {
-    /// What a server says, by the document of its answer. `HEAD` has none.
-    pub(crate) fn refused(status: StatusCode, told: &Element) -> Self {
-        let or = |text: &str, otherwise: &str| if text.is_empty() { otherwise } else { text }.to_owned();
+    /// Builds an error from a response's status and XML body. The body is empty for `HEAD`.
+    pub(crate) fn from_response(status: StatusCode, document: &Element) -> Self {
+        let or_fallback =
+            |text: &str, fallback: &str| if text.is_empty() { fallback } else { text }.to_owned();
         let code = match status {
             StatusCode::NOT_FOUND => "NotFound",
             StatusCode::FORBIDDEN => "AccessDenied",
@@ -66,17 +67,18 @@ impl S3Error {
             _ => status.as_str(),
         };
         let reason = status.canonical_reason().unwrap_or("request rejected");
-        let (code, message) = (or(told.text_of("Code"), code), or(told.text_of("Message"), reason));
+        let code = or_fallback(document.child_text("Code"), code);
+        let message = or_fallback(document.child_text("Message"), reason);
         Self::Refused { status, code, message }
     }
 
     /// Whether the same request may succeed later.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_retryable(&self) -> bool {
         match self {
             Self::Refused { status, code, .. } => {
-                let is_lack = *status == StatusCode::NOT_IMPLEMENTED;
-                let is_passing = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;
-                PASSING.contains(&code.as_str()) || (is_passing && !is_lack)
+                let is_unimplemented = *status == StatusCode::NOT_IMPLEMENTED;
+                let is_retryable = status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS;
+                RETRYABLE_CODES.contains(&code.as_str()) || (is_retryable && !is_unimplemented)
             }
             Self::Unreached { is_known, .. } => *is_known,
             Self::Silent { .. } | Self::Broken(_) | Self::Changed | Self::Elsewhere => true,
@@ -84,23 +86,23 @@ impl S3Error {
         }
     }
 
-    /// The status that the server has answered with.
+    /// The HTTP status, if the server returned an error response.
     pub fn status(&self) -> Option<StatusCode> {
         if let Self::Refused { status, .. } = self { Some(*status) } else { None }
     }
 
-    /// S3's word for the failure; empty if the server has not said any.
+    /// The S3 error code, or an empty string if there was no error response.
     pub fn code(&self) -> &str {
         if let Self::Refused { code, .. } = self { code } else { "" }
     }
 
-    /// Whether the server does not have what was asked for.
+    /// Whether the status is 404 Not Found.
     pub fn is_missing(&self) -> bool {
         self.status() == Some(StatusCode::NOT_FOUND)
     }
 
-    /// Whether the server does not know such requests.
-    pub fn is_unknown(&self) -> bool {
+    /// Whether the server does not support the operation.
+    pub fn is_unsupported(&self) -> bool {
         matches!(self.status(), Some(StatusCode::NOT_IMPLEMENTED | StatusCode::METHOD_NOT_ALLOWED))
     }
 }
@@ -109,21 +111,24 @@ impl S3Error {
 mod tests {
     use super::*;
 
-    fn refused(status: u16, document: &str) -> S3Error {
-        S3Error::refused(StatusCode::from_u16(status).unwrap(), &Element::parse(document).unwrap_or_default())
+    fn error_response(status: u16, document: &str) -> S3Error {
+        S3Error::from_response(
+            StatusCode::from_u16(status).unwrap(),
+            &Element::parse(document).unwrap_or_default(),
+        )
     }
 
     #[test]
-    fn people_read_what_the_server_says() {
+    fn display_shows_message_and_code() {
         let full = "<Error><Code>NoSuchBucket</Code><Message>There is none</Message></Error>";
-        assert_eq!(refused(404, full).to_string(), "There is none (NoSuchBucket)");
-        assert_eq!(refused(404, "").to_string(), "Not Found (NotFound)");
-        assert_eq!(refused(400, "<html/>").to_string(), "Bad Request (400)");
+        assert_eq!(error_response(404, full).to_string(), "There is none (NoSuchBucket)");
+        assert_eq!(error_response(404, "").to_string(), "Not Found (NotFound)");
+        assert_eq!(error_response(400, "<html/>").to_string(), "Bad Request (400)");
     }
 
     #[test]
-    fn only_what_may_pass_is_worth_another_attempt() {
-        for (status, code, is_passing) in [
+    fn only_transient_errors_are_retryable() {
+        for (status, code, is_retryable) in [
             (503, "SlowDown", true),
             (500, "InternalError", true),
             (400, "RequestTimeout", true),
@@ -134,10 +139,11 @@ mod tests {
             (404, "NoSuchKey", false),
             (409, "BucketNotEmpty", false),
         ] {
-            let error = refused(status, &format!("<Error><Code>{code}</Code></Error>"));
-            assert_eq!(error.is_passing(), is_passing, "{error:?}");
+            let error = error_response(status, &format!("<Error><Code>{code}</Code></Error>"));
+            assert_eq!(error.is_retryable(), is_retryable, "{error:?}");
         }
-        let unreached = |is_known| S3Error::Unreached { at: String::new(), why: String::new(), is_known };
-        assert!(unreached(true).is_passing() && !unreached(false).is_passing());
+        let connection_error =
+            |is_known| S3Error::Unreached { at: String::new(), why: String::new(), is_known };
+        assert!(connection_error(true).is_retryable() && !connection_error(false).is_retryable());
     }
 }

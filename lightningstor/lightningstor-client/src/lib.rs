@@ -1,16 +1,18 @@
-//! A client of S3, with the few operations that the cloud itself needs: for LightningSTOR, and for any other S3.
+//! An S3 client with the few operations that PhotonCloud needs. It works with LightningSTOR and any other S3
+//! service.
 //!
-//! [`S3`] is one account at one address. It knows buckets with their settings, and objects, which are stored in one piece ([`S3::put`]) or
-//! in parts ([`S3::begin`]). Data comes and goes in pieces ([`Data`]), and is never held whole. Many tasks may use one client at once.
+//! An [`S3`] client uses one account at one endpoint. It supports buckets, bucket settings, single-request
+//! uploads ([`S3::put`]) and multipart uploads ([`S3::begin`]). Object data is streamed ([`Data`]), never
+//! buffered whole. Tasks can share one client.
 //!
 //! # Invariants
-//! - Nothing is stored that is not what was sent: all data goes with a checksum, and the server compares it.
-//! - What may pass is tried again by [`patiently`]: here, where a request is small, and by the caller where its data comes from somewhere
-//!   and has to be opened again.
-//! - Nobody waits without end: a server that is silent for a minute is taken for dead.
+//! - Every upload carries a checksum that the server verifies.
+//! - Transient errors are retried with [`with_retries`]. The client retries small requests; callers retry
+//!   streamed ones, because the data source must be reopened.
+//! - A request times out after one minute without progress.
 //!
-//! # What it refuses to do
-//! It knows nothing of who uses it: no configuration, no command line. What else S3 can do is for S3's own tools.
+//! # Non-goals
+//! Configuration, command-line handling and the rest of the S3 API, which standard S3 tools cover.
 
 mod checksum;
 mod connection;
@@ -49,56 +51,59 @@ pub use self::{
     error::S3Error,
     lists::{Bucket, Listed, Pages},
     meter::{Attempt, Meter},
-    objects::{At, Found, text},
+    objects::{ObjectDownload, ObjectRef, text},
     payload::Data,
     uploads::{Part, Upload},
 };
-use self::{connection::Http, endpoint::BucketEndpoint, payload::Payload, request::Ask, xml::Element};
+use self::{
+    connection::Http, endpoint::BucketEndpoint, payload::Payload, request::RequestSpec, xml::Element,
+};
 
-/// A server that neither sends nor takes anything for so long is taken for dead.
-const SILENCE: Duration = Duration::from_secs(60);
-/// With the pauses between them, a server may be away for half a minute.
+/// A request fails if the server neither sends nor accepts data for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// With backoff, enough to outlast an outage of about 30 seconds.
 const ATTEMPTS_MAX: u32 = 10;
-const PAUSE_MIN: Duration = Duration::from_millis(200);
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const BACKOFF_MIN: Duration = Duration::from_millis(200);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-/// Where S3 is spoken, and who asks.
+/// An S3 endpoint and its credentials.
 pub struct Account {
     /// `https://host:port`
     pub endpoint: String,
     /// The region that requests are signed for.
     pub region: String,
-    /// Whose requests they are.
+    /// The access key ID.
     pub access_key: String,
-    /// What they are signed with.
+    /// The secret key that signs requests.
     pub secret_key: String,
-    /// What temporary keys have beside them.
+    /// The session token of temporary credentials.
     pub session_token: Option<String>,
 }
 
-/// Without what nobody may read.
+/// Omits the secret key and the session token.
 impl fmt::Debug for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { endpoint, region, access_key, .. } = self;
-        let mut shown = f.debug_struct("Account");
-        shown.field("endpoint", endpoint).field("region", region).field("access_key", access_key);
-        shown.finish_non_exhaustive()
+        let mut debug = f.debug_struct("Account");
+        debug.field("endpoint", endpoint).field("region", region).field("access_key", access_key);
+        debug.finish_non_exhaustive()
     }
 }
 
-/// The client.
+/// An S3 client.
 pub struct S3 {
     http: Http,
     account: Mutex<Arc<Account>>,
-    home: BucketEndpoint,
-    /// Buckets that turned out to be elsewhere; under no name, what was learned of the whole cloud.
-    elsewhere: Mutex<HashMap<String, BucketEndpoint>>,
-    /// Nobody waits for a server that has never answered: its address is wrong.
-    has_answered: AtomicBool,
-    /// Uploads in parts that were begun here and have not ended.
-    begun: Mutex<Vec<Upload>>,
-    /// What people can do where a server's certificate is not trusted.
-    advice: &'static str,
+    default_endpoint: BucketEndpoint,
+    /// Endpoints learned from redirects, by bucket. The entry for the empty name overrides the default
+    /// endpoint.
+    redirects: Mutex<HashMap<String, BucketEndpoint>>,
+    /// Connection errors are not retried before the first response, because the address is probably wrong.
+    has_responded: AtomicBool,
+    /// Unfinished multipart uploads that this client started.
+    active_uploads: Mutex<Vec<Upload>>,
+    /// A hint for the user, appended to certificate errors.
+    certificate_hint: &'static str,
 }
 
 impl fmt::Debug for S3 {
@@ -107,38 +112,40 @@ impl fmt::Debug for S3 {
     }
 }
 
-/// An answer that was read to its end.
-struct Answer {
+/// A response whose body has been read into memory.
+struct BufferedResponse {
     headers: HeaderMap,
     text: String,
 }
 
 impl S3 {
-    /// Gets ready; nothing is asked yet.
+    /// Creates a client without connecting.
     ///
     /// # Errors
-    /// When the endpoint is no address, or the CA cannot be used.
+    /// If the endpoint or the CA is invalid.
     pub fn new(account: Account, trusted: &Trusted) -> Result<Self, OpenError> {
-        let home = BucketEndpoint::parse(&account.endpoint, &account.region);
-        let home = home.ok_or_else(|| OpenError::Address(account.endpoint.clone()))?;
+        let default_endpoint = BucketEndpoint::parse(&account.endpoint, &account.region);
+        let default_endpoint =
+            default_endpoint.ok_or_else(|| OpenError::Address(account.endpoint.clone()))?;
         Ok(Self {
             http: connection::open(trusted)?,
             account: Mutex::new(Arc::new(account)),
-            home,
-            elsewhere: Mutex::default(),
-            has_answered: AtomicBool::new(false),
-            begun: Mutex::default(),
-            advice: "",
+            default_endpoint,
+            redirects: Mutex::default(),
+            has_responded: AtomicBool::new(false),
+            active_uploads: Mutex::default(),
+            certificate_hint: "",
         })
     }
 
-    /// Says what people can do, wherever it tells that a server's certificate is not trusted.
+    /// Sets a hint for the user that is appended to certificate errors.
     #[must_use]
-    pub fn advising(self, advice: &'static str) -> Self {
-        Self { advice, ..self }
+    pub fn with_certificate_hint(self, certificate_hint: &'static str) -> Self {
+        Self { certificate_hint, ..self }
     }
 
-    /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is unchanged.
+    /// Signs later requests with the keys of `account`, such as renewed temporary ones. The endpoint is
+    /// unchanged.
     pub fn set_credentials(&self, account: Account) {
         *lock(&self.account) = Arc::new(account);
     }
@@ -147,89 +154,101 @@ impl S3 {
         Arc::clone(&lock(&self.account))
     }
 
-    /// Asks for something small, until there is an answer or no hope is left.
-    async fn ask(&self, ask: &Ask<'_>, text: &str) -> Result<Answer, S3Error> {
-        patiently(async || {
-            let (head, body) = self.once(ask, Payload::text(text)).await?.into_parts();
-            Ok(Answer { headers: head.headers, text: payload::read(body).await? })
+    /// Sends a small request with retries, and buffers the response.
+    async fn send_with_retry(&self, spec: &RequestSpec<'_>, text: &str) -> Result<BufferedResponse, S3Error> {
+        with_retries(async || {
+            let (head, body) = self.send_once(spec, Payload::text(text)).await?.into_parts();
+            Ok(BufferedResponse { headers: head.headers, text: payload::read(body).await? })
         })
         .await
     }
 
-    /// Asks once.
-    async fn once(&self, ask: &Ask<'_>, payload: Payload) -> Result<Response<Incoming>, S3Error> {
-        let place = self.place_of(ask.bucket);
+    async fn send_once(
+        &self,
+        spec: &RequestSpec<'_>,
+        payload: Payload,
+    ) -> Result<Response<Incoming>, S3Error> {
+        let endpoint = self.endpoint_for(spec.bucket);
         let now = OffsetDateTime::now_utc();
-        let request = request::signed(ask, &place, &self.account(), &payload, now)?;
-        let pulse = payload.sent.pulse.clone();
-        let answer = tokio::select! {
-            answer = self.http.request(request.map(|()| payload.sent)) => answer,
-            () = pulse.stops() => return Err(S3Error::Silent { at: place.to_string() }),
+        let request = request::build_signed(spec, &endpoint, &self.account(), &payload, now)?;
+        let watchdog = payload.body.watchdog.clone();
+        let response = tokio::select! {
+            response = self.http.request(request.map(|()| payload.body)) => response,
+            () = watchdog.expired() => return Err(S3Error::Silent { at: endpoint.to_string() }),
         };
-        let answer = answer.map_err(|error| S3Error::Unreached {
-            at: place.to_string(),
-            why: connection::explain(&chain(&error).to_string(), self.advice),
-            is_known: self.has_answered.load(Ordering::Relaxed),
+        let response = response.map_err(|error| S3Error::Unreached {
+            at: endpoint.to_string(),
+            why: connection::add_certificate_hint(&chain(&error).to_string(), self.certificate_hint),
+            is_known: self.has_responded.load(Ordering::Relaxed),
         })?;
-        self.has_answered.store(true, Ordering::Relaxed);
-        if answer.status().is_success() { Ok(answer) } else { Err(self.refusal(ask, &place, answer).await) }
+        self.has_responded.store(true, Ordering::Relaxed);
+        if response.status().is_success() {
+            Ok(response)
+        } else {
+            Err(self.handle_error_response(spec, &endpoint, response).await)
+        }
     }
 
-    fn place_of(&self, bucket: &str) -> BucketEndpoint {
-        let elsewhere = lock(&self.elsewhere);
-        elsewhere.get(bucket).or_else(|| elsewhere.get("")).unwrap_or(&self.home).clone()
+    fn endpoint_for(&self, bucket: &str) -> BucketEndpoint {
+        let redirects = lock(&self.redirects);
+        redirects.get(bucket).or_else(|| redirects.get("")).unwrap_or(&self.default_endpoint).clone()
     }
 
-    /// What an answer says that is no success. One that sends elsewhere is remembered.
-    async fn refusal(&self, ask: &Ask<'_>, place: &BucketEndpoint, answer: Response<Incoming>) -> S3Error {
-        let (head, body) = answer.into_parts();
-        let told = payload::read(body).await.unwrap_or_default();
-        let told = Element::parse(&told).unwrap_or_default();
-        match place.corrected(ask.bucket, &head.headers, &told) {
-            Some(elsewhere) => {
-                lock(&self.elsewhere).insert(ask.bucket.to_owned(), elsewhere);
+    /// Converts an unsuccessful response to an error, and caches the endpoint if it is a redirect.
+    async fn handle_error_response(
+        &self,
+        spec: &RequestSpec<'_>,
+        endpoint: &BucketEndpoint,
+        response: Response<Incoming>,
+    ) -> S3Error {
+        let (head, body) = response.into_parts();
+        let document = payload::read(body).await.unwrap_or_default();
+        let document = Element::parse(&document).unwrap_or_default();
+        match endpoint.redirect_target(spec.bucket, &head.headers, &document) {
+            Some(redirect) => {
+                lock(&self.redirects).insert(spec.bucket.to_owned(), redirect);
                 S3Error::Elsewhere
             }
-            None => S3Error::refused(head.status, &told),
+            None => S3Error::from_response(head.status, &document),
         }
     }
 }
 
-impl Answer {
+impl BufferedResponse {
     fn xml(&self) -> Result<Element, S3Error> {
         let document = Element::parse(&self.text);
         document.ok_or_else(|| S3Error::Strange("it is not XML".to_owned()))
     }
 }
 
-/// What is shared is whole, also where a thread has died with it.
-fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
+/// Locks a mutex, ignoring poisoning: a panic cannot leave the guarded values inconsistent.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Does again, after longer and longer pauses, what fails in passing.
+/// Runs an operation, retrying transient errors with exponential backoff.
 ///
-/// An async closure will do. The bound is not `AsyncFn`, because with that no task could be spawned that waits for this.
+/// Async closures are accepted. The bound is not `AsyncFn` because the resulting future could not be spawned.
 ///
 /// # Errors
-/// The last one.
-pub async fn patiently<T, F>(work: impl Fn() -> F) -> Result<T, S3Error>
+/// The first permanent error, or the error of the last attempt.
+pub async fn with_retries<T, F>(operation: impl Fn() -> F) -> Result<T, S3Error>
 where
     F: Future<Output = Result<T, S3Error>>,
 {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = BACKOFF_MIN;
     for _ in 1..ATTEMPTS_MAX {
-        match work().await {
+        match operation().await {
             Err(S3Error::Elsewhere) => {}
-            Err(error) if error.is_passing() => {
-                // Many that were sent away together do not come back together.
-                sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+            Err(error) if error.is_retryable() => {
+                // Jitter keeps clients that failed together from retrying together.
+                sleep(backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+                backoff = (backoff * 2).min(BACKOFF_MAX);
             }
-            done => return done,
+            result => return result,
         }
     }
-    work().await
+    operation().await
 }
 
 #[cfg(test)]
@@ -241,25 +260,25 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_may_pass_is_tried_again_and_nothing_else() {
-        let tried = async |error: fn() -> S3Error| {
+    async fn retries_only_transient_errors() {
+        let count_attempts = async |error: fn() -> S3Error| {
             let attempts = AtomicU32::new(0);
-            let failed = patiently(async || {
+            let retry = with_retries(async || {
                 attempts.fetch_add(1, Ordering::Relaxed);
                 Err::<(), _>(error())
             });
-            failed.await.unwrap_err();
+            retry.await.unwrap_err();
             attempts.into_inner()
         };
-        assert_eq!(tried(|| S3Error::Silent { at: String::new() }).await, ATTEMPTS_MAX);
-        assert_eq!(tried(|| S3Error::Strange(String::new())).await, 1);
+        assert_eq!(count_attempts(|| S3Error::Silent { at: String::new() }).await, ATTEMPTS_MAX);
+        assert_eq!(count_attempts(|| S3Error::Strange(String::new())).await, 1);
     }
 
-    /// It is the compiler that checks this.
+    /// The bounds are checked at compile time.
     #[test]
-    fn tasks_of_many_threads_use_one_client() {
-        fn shared<T: Send + Sync>(_client: &T) {}
-        fn sent<T: Send>(_work: T) {}
+    fn client_and_its_futures_are_send() {
+        fn assert_send_sync<T: Send + Sync>(_client: &T) {}
+        fn assert_send<T: Send>(_work: T) {}
         let account = Account {
             endpoint: "https://s3.test".to_owned(),
             region: "eu".to_owned(),
@@ -268,10 +287,10 @@ mod tests {
             session_token: None,
         };
         let s3 = S3::new(account, &Trusted::System).unwrap();
-        shared(&s3);
-        sent(s3.buckets());
-        let at = At::new("photos", "cat.jpg");
-        sent(patiently(async || s3.put(at, HeaderMap::new(), 0, stream::empty().boxed()).await));
+        assert_send_sync(&s3);
+        assert_send(s3.buckets());
+        let at = ObjectRef::new("photos", "cat.jpg");
+        assert_send(with_retries(async || s3.put(at, HeaderMap::new(), 0, stream::empty().boxed()).await));
         assert!(!format!("{s3:?}").contains("hidden"), "{s3:?}");
     }
 }

@@ -40,8 +40,8 @@ impl Meter {
     pub fn count(&self, data: Data) -> (Data, Attempt) {
         let attempt = Attempt { meter: self.clone(), bytes: Arc::default() };
         let Attempt { meter, bytes } = attempt.clone();
-        let count = move |piece: &Bytes| {
-            let length = (piece.len() as u64).cast_signed();
+        let count = move |chunk: &Bytes| {
+            let length = (chunk.len() as u64).cast_signed();
             bytes.fetch_add(length, Ordering::Relaxed);
             meter.0(length);
         };

@@ -5,60 +5,58 @@ use std::{io, ops::Range};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future::BoxFuture};
 use http::HeaderMap;
 
-use crate::{At, Data, Meter, Part, S3, S3Error, Upload, patiently};
+use crate::{Data, Meter, ObjectRef, Part, S3, S3Error, Upload, with_retries};
 
 /// Size of a part, unless there would be too many.
 pub const PART_BYTES: u64 = 16 << 20;
 const PARTS_MAX: u64 = 10_000;
-const PARTS_AT_ONCE: usize = 4;
+const PART_CONCURRENCY: usize = 4;
 
 /// Data that can be opened again for each attempt.
 pub trait Content: Send + Sync {
-    /// Its length.
+    /// The length of the data.
     fn bytes(&self) -> u64;
 
-    /// Reads it from the start.
+    /// Opens the data at its start.
     fn open(&self) -> BoxFuture<'_, Result<Data, S3Error>>;
 
-    /// Its MD5, if that is cheap to get. Every S3 service verifies it, while only recent ones accept a trailing checksum.
+    /// The data's MD5, if it is cheap to get. Every S3 service verifies it, while only recent ones accept a
+    /// trailing checksum.
     fn md5(&self) -> BoxFuture<'_, Result<Option<[u8; 16]>, S3Error>> {
         Box::pin(async { Ok(None) })
     }
 }
 
-/// How many bytes a part has of something that is so long.
+/// Returns the part size for an object of size `bytes`.
 pub fn part_bytes(bytes: u64) -> u64 {
     bytes.div_ceil(PARTS_MAX).max(PART_BYTES)
 }
 
-/// The parts of something; of nothing, there is one.
+/// Splits an object into part ranges. An empty object has one part.
 pub fn ranges(bytes: u64, part_bytes: u64) -> impl Iterator<Item = Range<u64>> {
     let count = bytes.div_ceil(part_bytes).max(1);
     (0..count).map(move |part| part * part_bytes..bytes.min((part + 1) * part_bytes))
 }
 
-/// Stores the parts as one object.
-///
-/// # Errors
-/// Any. The upload is aborted then, if the server responds.
+/// Stores the parts as one object. On failure, tries to abort the upload.
 pub fn upload<'a, C: Content + 'a>(
     s3: &'a S3,
-    at: At<'a>,
+    at: ObjectRef<'a>,
     headers: HeaderMap,
     parts: impl Stream<Item = io::Result<C>> + Send + 'a,
     meter: &'a Meter,
 ) -> BoxFuture<'a, Result<(), S3Error>> {
     Box::pin(async move {
         let upload = s3.begin(at, headers).await?;
-        let parts = parts.enumerate().map(|(before, part)| send(s3, &upload, before + 1, part, meter));
-        let done = match parts.buffered(PARTS_AT_ONCE).boxed().try_collect::<Vec<_>>().await {
+        let parts = parts.enumerate().map(|(index, part)| send(s3, &upload, index + 1, part, meter));
+        let result = match parts.buffered(PART_CONCURRENCY).boxed().try_collect::<Vec<_>>().await {
             Ok(parts) => s3.complete(&upload, &parts).await,
             Err(error) => Err(error),
         };
-        if done.is_err() {
+        if result.is_err() {
             drop(s3.abandon(&upload).await);
         }
-        done
+        result
     })
 }
 
@@ -71,7 +69,7 @@ async fn send(
 ) -> Result<Part, S3Error> {
     let part = part.map_err(S3Error::Unread)?;
     let md5 = part.md5().await?;
-    patiently(|| async {
+    with_retries(|| async {
         let (data, attempt) = meter.count(part.open().await?);
         s3.put_part_with_md5(upload, number, part.bytes(), data, md5)
             .await
@@ -85,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_cover_everything_and_are_never_too_many() {
+    fn ranges_cover_object_within_part_limit() {
         let parts = |bytes, part_bytes| ranges(bytes, part_bytes).collect::<Vec<_>>();
         assert_eq!(parts(10, 4), [0..4, 4..8, 8..10]);
         assert_eq!(parts(8, 4), [0..4, 4..8]);

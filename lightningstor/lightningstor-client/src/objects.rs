@@ -1,4 +1,4 @@
-//! Objects: read, written in one piece, deleted, and what is known of them.
+//! Object operations: reads, single-request uploads, deletion, metadata and tags.
 
 use std::{fmt, ops::Range};
 
@@ -12,187 +12,197 @@ use crate::{
     Data, S3, S3Error,
     checksum::{self, CRC64},
     payload::{self, Payload},
-    request::Ask,
+    request::RequestSpec,
     xml::Element,
 };
 
 pub(crate) const MD5: HeaderName = HeaderName::from_static("content-md5");
 
-/// Names an object, or a version of one.
+/// Identifies an object or one of its versions.
 #[derive(Clone, Copy, Debug)]
-pub struct At<'a> {
-    /// The bucket that it is in.
+pub struct ObjectRef<'a> {
+    /// The bucket name.
     pub bucket: &'a str,
-    /// What it is called there.
+    /// The object key.
     pub key: &'a str,
-    /// `None`: the newest.
+    /// The version ID, or `None` for the latest version.
     pub version: Option<&'a str>,
 }
 
-/// An object, or a part of one, on its way here.
-pub struct Found {
-    /// What is known of the object.
+/// A streaming download of an object or a byte range.
+pub struct ObjectDownload {
+    /// The response headers, which hold the object's metadata.
     pub headers: HeaderMap,
-    /// How much comes.
+    /// The length of the body.
     pub bytes: u64,
-    /// What comes.
+    /// The body.
     pub data: Data,
 }
 
-impl fmt::Debug for Found {
+impl fmt::Debug for ObjectDownload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { headers, bytes, .. } = self;
-        f.debug_struct("Found").field("headers", headers).field("bytes", bytes).finish_non_exhaustive()
+        f.debug_struct("ObjectDownload")
+            .field("headers", headers)
+            .field("bytes", bytes)
+            .finish_non_exhaustive()
     }
 }
 
-/// The value of a header, if it is there and is text.
+/// Returns a header's value if it is present and valid ASCII.
 pub fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-/// How long an answer says that its data is.
-fn length(headers: &HeaderMap) -> Result<u64, S3Error> {
+fn content_length(headers: &HeaderMap) -> Result<u64, S3Error> {
     let length = text(headers, "content-length").and_then(|length| length.parse().ok());
     length.ok_or_else(|| S3Error::Strange("Content-Length is missing".to_owned()))
 }
 
-impl<'a> At<'a> {
+impl<'a> ObjectRef<'a> {
     /// The newest version of an object.
     pub fn new(bucket: &'a str, key: &'a str) -> Self {
         Self { bucket, key, version: None }
     }
 
-    pub(crate) fn ask(&self, method: Method) -> Ask<'a> {
+    pub(crate) fn request_spec(&self, method: Method) -> RequestSpec<'a> {
         let query = self.version.map(|version| ("versionId", version)).into_iter().collect();
-        Ask { method, bucket: self.bucket, key: self.key, query, headers: HeaderMap::new() }
+        RequestSpec { method, bucket: self.bucket, key: self.key, query, headers: HeaderMap::new() }
     }
 }
 
 impl S3 {
-    /// Gives an object the tags that one of another S3 has.
-    ///
-    /// # Errors
-    /// Any, of either side.
-    pub async fn copy_tags(&self, at: At<'_>, from: &Self, source: At<'_>) -> Result<(), S3Error> {
+    /// Copies the tags of an object in another S3 service to the object `at`.
+    pub async fn copy_tags(
+        &self,
+        at: ObjectRef<'_>,
+        from: &Self,
+        source: ObjectRef<'_>,
+    ) -> Result<(), S3Error> {
         self.set_tags(at, from.tag_set(source).await?).await
     }
 
-    /// Replaces the tags of an object, unless it has these already.
-    ///
-    /// # Errors
-    /// Any.
-    pub async fn set_tags(&self, at: At<'_>, mut tags: Vec<(String, String)>) -> Result<(), S3Error> {
+    /// Replaces an object's tags if they differ from `tags`.
+    pub async fn set_tags(&self, at: ObjectRef<'_>, mut tags: Vec<(String, String)>) -> Result<(), S3Error> {
         tags.sort_unstable();
         if tags == self.tag_set(at).await? {
             return Ok(());
         }
         let element = |(key, value): (String, String)| {
-            let [key, value] = [key, value].map(quick_xml::escape::escape);
+            let key = quick_xml::escape::escape(key);
+            let value = quick_xml::escape::escape(value);
             format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>")
         };
         let elements: String = tags.into_iter().map(element).collect();
         let document = format!("<Tagging><TagSet>{elements}</TagSet></Tagging>");
-        let mut ask = at.ask(Method::PUT);
-        ask.query.push(("tagging", ""));
+        let mut spec = at.request_spec(Method::PUT);
+        spec.query.push(("tagging", ""));
         // AWS requires a checksum here.
         let mut crc = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
         crc.update(document.as_bytes());
-        ask.headers.extend(
-            checksum::print(crc.finalize())
-                .parse::<HeaderValue>()
-                .map(|value| (HeaderName::from_static(CRC64), value)),
-        );
-        self.ask(&ask, &document).await.map(drop)
+        let crc_value = checksum::encode(crc.finalize()).parse::<HeaderValue>();
+        spec.headers.extend(crc_value.map(|value| (HeaderName::from_static(CRC64), value)));
+        self.send_with_retry(&spec, &document).await.map(drop)
     }
 
     /// The tags of an object, sorted.
-    async fn tag_set(&self, at: At<'_>) -> Result<Vec<(String, String)>, S3Error> {
-        let mut ask = at.ask(Method::GET);
-        ask.query.push(("tagging", ""));
-        let told = self.ask(&ask, "").await?.xml()?;
-        let element = |tag: &Element| (tag.text_of("Key").to_owned(), tag.text_of("Value").to_owned());
-        let mut tags: Vec<_> = told.all("TagSet").flat_map(|set| set.all("Tag")).map(element).collect();
+    async fn tag_set(&self, at: ObjectRef<'_>) -> Result<Vec<(String, String)>, S3Error> {
+        let mut spec = at.request_spec(Method::GET);
+        spec.query.push(("tagging", ""));
+        let document = self.send_with_retry(&spec, "").await?.xml()?;
+        let element = |tag: &Element| (tag.child_text("Key").to_owned(), tag.child_text("Value").to_owned());
+        let mut tags: Vec<_> = document
+            .children_named("TagSet")
+            .flat_map(|set| set.children_named("Tag"))
+            .map(element)
+            .collect();
         tags.sort_unstable();
         Ok(tags)
     }
 
-    /// Where browsers find an object.
-    pub fn address(&self, at: At<'_>) -> String {
-        format!("{}{}", self.place_of(at.bucket), at.ask(Method::GET).path())
+    /// Returns the object's unsigned URL.
+    pub fn address(&self, at: ObjectRef<'_>) -> String {
+        format!("{}{}", self.endpoint_for(at.bucket), at.request_spec(Method::GET).path())
     }
 
-    /// What is known of an object, with its checksum, and its length.
+    /// Returns an object's headers, including its checksum, and its size.
     ///
     /// # Errors
-    /// [`S3Error::is_missing`], and others.
-    pub async fn head(&self, at: At<'_>) -> Result<(HeaderMap, u64), S3Error> {
-        let mut ask = at.ask(Method::HEAD);
-        ask.headers
+    /// [`S3Error::is_missing`] is true if the object does not exist.
+    pub async fn head(&self, at: ObjectRef<'_>) -> Result<(HeaderMap, u64), S3Error> {
+        let mut spec = at.request_spec(Method::HEAD);
+        spec.headers
             .insert(HeaderName::from_static("x-amz-checksum-mode"), HeaderValue::from_static("ENABLED"));
-        let headers = self.ask(&ask, "").await?.headers;
-        let bytes = length(&headers)?;
+        let headers = self.send_with_retry(&spec, "").await?.headers;
+        let bytes = content_length(&headers)?;
         Ok((headers, bytes))
     }
 
-    /// How many parts an object was stored in, and the length of the first.
+    /// Returns an object's part count and the size of its first part.
     ///
     /// # Errors
-    /// Also where the server does not know.
-    pub async fn first_part(&self, at: At<'_>) -> Result<Option<(u64, u64)>, S3Error> {
-        let mut ask = at.ask(Method::HEAD);
-        ask.query.push(("partNumber", "1"));
-        let headers = self.ask(&ask, "").await?.headers;
+    /// If the request fails, for example because the server does not support `partNumber`.
+    pub async fn first_part(&self, at: ObjectRef<'_>) -> Result<Option<(u64, u64)>, S3Error> {
+        let mut spec = at.request_spec(Method::HEAD);
+        spec.query.push(("partNumber", "1"));
+        let headers = self.send_with_retry(&spec, "").await?.headers;
         let parts = text(&headers, "x-amz-mp-parts-count").and_then(|count| count.parse().ok());
-        Ok(parts.zip(length(&headers).ok()))
+        Ok(parts.zip(content_length(&headers).ok()))
     }
 
-    /// Begins to read an object, once, or a range of it, if it is still the one with this ETag.
+    /// Starts downloading an object or a range, provided that `etag` still matches.
     ///
-    /// # Errors
-    /// Any; what breaks off later is an error of the data.
+    /// Does not retry. An interrupted download is reported by the data stream.
     pub async fn open(
         &self,
-        at: At<'_>,
+        at: ObjectRef<'_>,
         range: Option<Range<u64>>,
         etag: Option<&str>,
-    ) -> Result<Found, S3Error> {
-        let mut ask = at.ask(Method::GET);
+    ) -> Result<ObjectDownload, S3Error> {
+        let mut spec = at.request_spec(Method::GET);
         let header = |text: &str| {
             HeaderValue::from_str(text)
                 .map_err(|_bytes| S3Error::Strange(format!("{text:?} is not a valid ETag")))
         };
         if let Some(etag) = etag {
-            ask.headers.insert(IF_MATCH, header(etag)?);
+            spec.headers.insert(IF_MATCH, header(etag)?);
         }
         if let Some(range) = &range {
             let last = range.end.saturating_sub(1);
-            ask.headers.insert(RANGE, header(&format!("bytes={}-{last}", range.start))?);
+            spec.headers.insert(RANGE, header(&format!("bytes={}-{last}", range.start))?);
         }
-        let (head, body) = self.once(&ask, Payload::text("")).await?.into_parts();
-        let bytes = length(&head.headers)?;
+        let (head, body) = self.send_once(&spec, Payload::text("")).await?.into_parts();
+        let bytes = content_length(&head.headers)?;
         if range.is_some_and(|range| range.end - range.start != bytes) {
             return Err(S3Error::Strange("the server returned the wrong range".to_owned()));
         }
-        Ok(Found { headers: head.headers, bytes, data: payload::received(body) })
+        Ok(ObjectDownload { headers: head.headers, bytes, data: payload::into_stream(body) })
     }
 
-    /// Stores an object in one piece, once.
-    ///
-    /// # Errors
-    /// Any.
-    pub async fn put(&self, at: At<'_>, headers: HeaderMap, bytes: u64, data: Data) -> Result<(), S3Error> {
-        let ask = Ask { headers, ..at.ask(Method::PUT) };
-        self.send(ask, bytes, data).await.map(drop)
+    /// Uploads an object in one request. Does not retry.
+    pub async fn put(
+        &self,
+        at: ObjectRef<'_>,
+        headers: HeaderMap,
+        bytes: u64,
+        data: Data,
+    ) -> Result<(), S3Error> {
+        let spec = RequestSpec { headers, ..at.request_spec(Method::PUT) };
+        self.send(spec, bytes, data).await.map(drop)
     }
 
-    /// Sends data with a trailing checksum, unless the request states its MD5.
-    pub(crate) async fn send(&self, mut ask: Ask<'_>, bytes: u64, data: Data) -> Result<HeaderMap, S3Error> {
-        if ask.headers.contains_key(MD5) {
-            return self.send_payload(&ask, Payload::plain(data, bytes)).await;
+    /// Sends data with a trailing checksum, unless the request has a `Content-MD5` header.
+    pub(crate) async fn send(
+        &self,
+        mut spec: RequestSpec<'_>,
+        bytes: u64,
+        data: Data,
+    ) -> Result<HeaderMap, S3Error> {
+        if spec.headers.contains_key(MD5) {
+            return self.send_payload(&spec, Payload::plain(data, bytes)).await;
         }
-        let encoding = match text(&ask.headers, CONTENT_ENCODING.as_str()) {
-            Some(own) => HeaderValue::try_from(format!("aws-chunked,{own}")).ok(),
+        let encoding = match text(&spec.headers, CONTENT_ENCODING.as_str()) {
+            Some(object_encoding) => HeaderValue::try_from(format!("aws-chunked,{object_encoding}")).ok(),
             None => Some(HeaderValue::from_static("aws-chunked")),
         };
         let framing = [
@@ -202,65 +212,59 @@ impl S3 {
         ];
         for (name, value) in framing {
             if let Some(value) = value {
-                ask.headers.insert(name, value);
+                spec.headers.insert(name, value);
             }
         }
-        self.send_payload(&ask, Payload::framed(data, bytes)).await
+        self.send_payload(&spec, Payload::framed(data, bytes)).await
     }
 
-    async fn send_payload(&self, ask: &Ask<'_>, payload: Payload) -> Result<HeaderMap, S3Error> {
-        let answer = self.once(ask, payload).await?;
-        let (head, body) = answer.into_parts();
-        // The connection is used again once its answer was read.
+    async fn send_payload(&self, spec: &RequestSpec<'_>, payload: Payload) -> Result<HeaderMap, S3Error> {
+        let response = self.send_once(spec, payload).await?;
+        let (head, body) = response.into_parts();
+        // Drain the response so that the connection can be reused.
         payload::read(body).await?;
         Ok(head.headers)
     }
 
-    /// Deletes an object or, if one is named, a version. One that is not there is no failure.
-    ///
-    /// # Errors
-    /// Any.
-    pub async fn delete(&self, at: At<'_>) -> Result<(), S3Error> {
-        self.ask(&at.ask(Method::DELETE), "").await.map(drop)
+    /// Deletes an object, or the given version. Succeeds if it does not exist.
+    pub async fn delete(&self, at: ObjectRef<'_>) -> Result<(), S3Error> {
+        self.send_with_retry(&at.request_spec(Method::DELETE), "").await.map(drop)
     }
 
     /// Deletes a version despite a legal hold or a retention in governance mode.
     ///
     /// # Errors
     /// `AccessDenied` for a retention in compliance mode. A legal hold is then kept.
-    pub async fn delete_bypassing_locks(&self, at: At<'_>) -> Result<(), S3Error> {
-        let mut delete = at.ask(Method::DELETE);
+    pub async fn delete_bypassing_locks(&self, at: ObjectRef<'_>) -> Result<(), S3Error> {
+        let mut delete = at.request_spec(Method::DELETE);
         delete.headers.insert("x-amz-bypass-governance-retention", HeaderValue::from_static("true"));
-        let denied = match self.ask(&delete, "").await {
+        let denied = match self.send_with_retry(&delete, "").await {
             Err(error) if error.code() == "AccessDenied" => error,
             result => return result.map(drop),
         };
-        let mut hold = at.ask(Method::GET);
+        let mut hold = at.request_spec(Method::GET);
         hold.query.push(("legal-hold", ""));
-        let status = self.ask(&hold, "").await.and_then(|answer| answer.xml());
-        if !status.is_ok_and(|document| document.text_of("Status") == "ON") {
+        let status = self.send_with_retry(&hold, "").await.and_then(|response| response.xml());
+        if !status.is_ok_and(|document| document.child_text("Status") == "ON") {
             return Err(denied);
         }
         hold.method = Method::PUT;
-        self.ask(&hold, "<LegalHold><Status>OFF</Status></LegalHold>").await?;
-        let result = self.ask(&delete, "").await;
+        self.send_with_retry(&hold, "<LegalHold><Status>OFF</Status></LegalHold>").await?;
+        let result = self.send_with_retry(&delete, "").await;
         if result.is_err() {
-            self.ask(&hold, "<LegalHold><Status>ON</Status></LegalHold>").await?;
+            self.send_with_retry(&hold, "<LegalHold><Status>ON</Status></LegalHold>").await?;
         }
         result.map(drop)
     }
 
-    /// The tags of an object, as the header has them by which they are stored.
-    ///
-    /// # Errors
-    /// Any.
-    pub async fn tags(&self, at: At<'_>) -> Result<Option<HeaderValue>, S3Error> {
-        let mut ask = at.ask(Method::GET);
-        ask.query.push(("tagging", ""));
-        let told = self.ask(&ask, "").await?.xml()?;
-        let tags = told.all("TagSet").flat_map(|set| set.all("Tag"));
+    /// Returns an object's tags as an `x-amz-tagging` header value.
+    pub async fn tags(&self, at: ObjectRef<'_>) -> Result<Option<HeaderValue>, S3Error> {
+        let mut spec = at.request_spec(Method::GET);
+        spec.query.push(("tagging", ""));
+        let document = self.send_with_retry(&spec, "").await?.xml()?;
+        let tags = document.children_named("TagSet").flat_map(|set| set.children_named("Tag"));
         let pair = |tag: &Element| {
-            format!("{}={}", encode_value(tag.text_of("Key")), encode_value(tag.text_of("Value")))
+            format!("{}={}", encode_value(tag.child_text("Key")), encode_value(tag.child_text("Value")))
         };
         let tags = tags.map(pair).collect::<Vec<_>>().join("&");
         Ok(HeaderValue::try_from(tags).ok().filter(|tags| !tags.is_empty()))

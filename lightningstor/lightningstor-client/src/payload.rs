@@ -1,4 +1,4 @@
-//! Data on its way to S3 and back: in pieces, never whole, and never waited for without end.
+//! Streaming request and response bodies, with a timeout for stalled transfers.
 
 use std::{
     future::poll_fn,
@@ -19,90 +19,93 @@ use hyper::body::Incoming;
 use lightningstor_sigv4::Digest;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{S3Error, SILENCE, checksum, lock};
+use crate::{S3Error, STALL_TIMEOUT, checksum, lock};
 
-/// What the answer to a list of a thousand keys stays far below.
+/// Size limit of a buffered response. A listing of 1,000 keys is far smaller.
 const TEXT_BYTES_MAX: usize = 64 << 20;
 
-/// Data that comes in pieces.
+/// A stream of object data.
 pub type Data = BoxStream<'static, io::Result<Bytes>>;
 
-/// What goes with a request, and what its signature says of it.
+/// A request body and the payload hash to sign.
 pub(crate) struct Payload {
     pub(crate) hash: String,
-    pub(crate) sent: Sent,
+    pub(crate) body: RequestBody,
 }
 
-/// A request's body.
-pub(crate) struct Sent {
+pub(crate) struct RequestBody {
     data: Data,
     bytes: u64,
-    pub(crate) pulse: Pulse,
+    pub(crate) watchdog: Watchdog,
 }
 
-/// When something has moved last.
+/// Detects a stalled upload by tracking the time of the last progress.
 #[derive(Clone)]
-pub(crate) struct Pulse(Arc<Mutex<Instant>>);
+pub(crate) struct Watchdog(Arc<Mutex<Instant>>);
 
-impl Pulse {
+impl Watchdog {
     fn new() -> Self {
         Self(Arc::new(Mutex::new(Instant::now())))
     }
 
-    fn beat(&self) {
+    fn reset(&self) {
         *lock(&self.0) = Instant::now();
     }
 
-    /// Waits until nothing has moved for too long.
-    pub(crate) async fn stops(&self) {
+    /// Completes when the transfer has stalled.
+    pub(crate) async fn expired(&self) {
         loop {
-            let end = *lock(&self.0) + SILENCE;
-            if end <= Instant::now() {
+            let deadline = *lock(&self.0) + STALL_TIMEOUT;
+            if deadline <= Instant::now() {
                 return;
             }
-            sleep(end - Instant::now()).await;
+            sleep(deadline - Instant::now()).await;
         }
     }
 }
 
 impl Payload {
-    /// The length of the body, frames and all.
+    /// The length of the body, including framing.
     pub(crate) fn bytes(&self) -> u64 {
-        self.sent.bytes
+        self.body.bytes
     }
 
-    /// Something small, or nothing.
+    /// A small or empty in-memory body.
     pub(crate) fn text(text: &str) -> Self {
-        let (hash, bytes) = (Digest::of(text.as_bytes()).to_string(), text.len() as u64);
+        let hash = Digest::of(text.as_bytes()).to_string();
+        let bytes = text.len() as u64;
         let data = stream::iter([Ok(Bytes::copy_from_slice(text.as_bytes()))]).boxed();
-        Self { hash, sent: Sent { data, bytes, pulse: Pulse::new() } }
+        Self { hash, body: RequestBody { data, bytes, watchdog: Watchdog::new() } }
     }
 
     /// Data that a signed `Content-MD5` header protects.
     pub(crate) fn plain(data: Data, bytes: u64) -> Self {
-        Self { hash: "UNSIGNED-PAYLOAD".to_owned(), sent: Sent { data, bytes, pulse: Pulse::new() } }
+        Self {
+            hash: "UNSIGNED-PAYLOAD".to_owned(),
+            body: RequestBody { data, bytes, watchdog: Watchdog::new() },
+        }
     }
 
-    /// Data with its checksum behind it (`aws-chunked`): nothing is stored that is not what was sent.
+    /// Encodes data as `aws-chunked` with a trailing checksum, which the server verifies.
     ///
-    /// All of it is one chunk, so that none has to be held, and the length of the body is known beforehand.
+    /// The data is sent as a single chunk, so nothing is buffered and the body length is known in advance.
     pub(crate) fn framed(data: Data, bytes: u64) -> Self {
         let head = if bytes == 0 { String::new() } else { format!("{bytes:x}\r\n") };
-        let length = head.len() as u64 + bytes + tail(bytes, 0).len() as u64;
+        let length = head.len() as u64 + bytes + trailer(bytes, 0).len() as u64;
         let framing =
-            Framing { data, bytes, passed: 0, crc: Crc64::new(CrcAlgorithm::Crc64Nvme), ended: false };
+            Framing { data, bytes, bytes_read: 0, crc: Crc64::new(CrcAlgorithm::Crc64Nvme), ended: false };
         let head = stream::iter((bytes > 0).then(|| Ok(Bytes::from(head))));
         let data = head.chain(stream::try_unfold(framing, Framing::next)).boxed();
         let hash = "STREAMING-UNSIGNED-PAYLOAD-TRAILER".to_owned();
-        Self { hash, sent: Sent { data, bytes: length, pulse: Pulse::new() } }
+        Self { hash, body: RequestBody { data, bytes: length, watchdog: Watchdog::new() } }
     }
 }
 
-/// Data that is checked while it passes, and what stands behind it.
+/// Checksums the data as it is streamed, checks its length and appends the trailer.
 struct Framing {
     data: Data,
     bytes: u64,
-    passed: u64,
+    bytes_read: u64,
     crc: Crc64,
     ended: bool,
 }
@@ -112,36 +115,36 @@ impl Framing {
         if self.ended {
             return Ok(None);
         }
-        let piece = self.data.try_next().await?;
-        self.passed += piece.as_ref().map_or(0, |piece| piece.len() as u64);
-        if self.passed > self.bytes || (piece.is_none() && self.passed < self.bytes) {
-            let words = format!("expected {} bytes, got {}", self.bytes, self.passed);
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, words));
+        let chunk = self.data.try_next().await?;
+        self.bytes_read += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
+        if self.bytes_read > self.bytes || (chunk.is_none() && self.bytes_read < self.bytes) {
+            let message = format!("expected {} bytes, got {}", self.bytes, self.bytes_read);
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, message));
         }
-        if let Some(piece) = piece {
-            self.crc.update(&piece);
-            return Ok(Some((piece, self)));
+        if let Some(chunk) = chunk {
+            self.crc.update(&chunk);
+            return Ok(Some((chunk, self)));
         }
         self.ended = true;
-        Ok(Some((Bytes::from(tail(self.bytes, self.crc.finalize())), self)))
+        Ok(Some((Bytes::from(trailer(self.bytes, self.crc.finalize())), self)))
     }
 }
 
-/// The last chunk, which has no data, and the checksum.
-fn tail(bytes: u64, crc: u64) -> String {
+/// Formats the final empty chunk and the checksum trailer.
+fn trailer(bytes: u64, crc: u64) -> String {
     let end = if bytes == 0 { "" } else { "\r\n" };
-    format!("{end}0\r\n{}:{}\r\n\r\n", checksum::CRC64, checksum::print(crc))
+    format!("{end}0\r\n{}:{}\r\n\r\n", checksum::CRC64, checksum::encode(crc))
 }
 
-impl Body for Sent {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = io::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let own = self.get_mut();
-        let piece = ready!(own.data.poll_next_unpin(context));
-        own.pulse.beat();
-        Poll::Ready(piece.map(|piece| piece.map(Frame::data)))
+        let this = self.get_mut();
+        let chunk = ready!(this.data.poll_next_unpin(context));
+        this.watchdog.reset();
+        Poll::Ready(chunk.map(|chunk| chunk.map(Frame::data)))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -153,17 +156,17 @@ impl Body for Sent {
     }
 }
 
-/// The data of an answer.
-pub(crate) fn received(body: Incoming) -> Data {
-    stream::try_unfold(body, next).boxed()
+/// Converts a response body to a data stream.
+pub(crate) fn into_stream(body: Incoming) -> Data {
+    stream::try_unfold(body, next_chunk).boxed()
 }
 
-async fn next(mut body: Incoming) -> io::Result<Option<(Bytes, Incoming)>> {
+async fn next_chunk(mut body: Incoming) -> io::Result<Option<(Bytes, Incoming)>> {
     loop {
-        let frame = timeout(SILENCE, poll_fn(|context| Pin::new(&mut body).poll_frame(context))).await;
+        let frame = timeout(STALL_TIMEOUT, poll_fn(|context| Pin::new(&mut body).poll_frame(context))).await;
         match frame.map_err(|_elapsed| io::ErrorKind::TimedOut)? {
             None => return Ok(None),
-            // Frames without data have headers that nobody reads.
+            // Trailer frames are ignored.
             Some(frame) => {
                 if let Ok(data) = frame.map_err(io::Error::other)?.into_data() {
                     return Ok(Some((data, body)));
@@ -173,11 +176,12 @@ async fn next(mut body: Incoming) -> io::Result<Option<(Bytes, Incoming)>> {
     }
 }
 
-/// The text of an answer that is no object.
+/// Reads a response body, other than object data, into a string.
 pub(crate) async fn read(body: Incoming) -> Result<String, S3Error> {
-    let (mut data, mut text) = (received(body), Vec::new());
-    while let Some(piece) = data.try_next().await.map_err(S3Error::Broken)? {
-        text.extend_from_slice(&piece);
+    let mut data = into_stream(body);
+    let mut text = Vec::new();
+    while let Some(chunk) = data.try_next().await.map_err(S3Error::Broken)? {
+        text.extend_from_slice(&chunk);
         if text.len() > TEXT_BYTES_MAX {
             return Err(S3Error::Strange(format!("it is longer than {TEXT_BYTES_MAX} bytes")));
         }
@@ -189,39 +193,40 @@ pub(crate) async fn read(body: Incoming) -> Result<String, S3Error> {
 mod tests {
     use super::*;
 
-    /// What a server gets, and what was announced to it.
-    async fn sent(pieces: &[&'static str], bytes: u64) -> io::Result<(String, u64)> {
-        let pieces: Vec<_> = pieces.iter().map(|piece| Ok(Bytes::from_static(piece.as_bytes()))).collect();
-        let Sent { data, bytes, .. } = Payload::framed(stream::iter(pieces).boxed(), bytes).sent;
-        let sent: Vec<Bytes> = data.try_collect().await?;
-        Ok((String::from_utf8(sent.concat()).unwrap(), bytes))
+    /// Returns the encoded body and its declared length.
+    async fn encode(chunks: &[&'static str], bytes: u64) -> io::Result<(String, u64)> {
+        let chunks: Vec<_> = chunks.iter().map(|chunk| Ok(Bytes::from_static(chunk.as_bytes()))).collect();
+        let RequestBody { data, bytes, .. } = Payload::framed(stream::iter(chunks).boxed(), bytes).body;
+        let frames: Vec<Bytes> = data.try_collect().await?;
+        Ok((String::from_utf8(frames.concat()).unwrap(), bytes))
     }
 
     /// The check value of the CRC catalogue.
     #[tokio::test]
-    async fn checksum_stands_behind_the_data() {
-        let (body, bytes) = sent(&["1234", "56789"], 9).await.unwrap();
+    async fn checksum_trailer_follows_data() {
+        let (body, bytes) = encode(&["1234", "56789"], 9).await.unwrap();
         assert_eq!(body, "9\r\n123456789\r\n0\r\nx-amz-checksum-crc64nvme:rosUhgp5mIg=\r\n\r\n");
         assert_eq!(bytes, body.len() as u64);
-        let (body, bytes) = sent(&[], 0).await.unwrap();
+        let (body, bytes) = encode(&[], 0).await.unwrap();
         assert_eq!(body, "0\r\nx-amz-checksum-crc64nvme:AAAAAAAAAAA=\r\n\r\n");
         assert_eq!(bytes, body.len() as u64);
     }
 
     #[tokio::test]
-    async fn data_of_another_length_is_never_sent_whole() {
-        sent(&["1234"], 9).await.unwrap_err();
-        sent(&["1234567890"], 9).await.unwrap_err();
+    async fn length_mismatch_fails_the_body() {
+        encode(&["1234"], 9).await.unwrap_err();
+        encode(&["1234567890"], 9).await.unwrap_err();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn pulse_stops_after_the_last_beat() {
-        let (begun, pulse) = (Instant::now(), Pulse::new());
-        let beats = async {
-            sleep(SILENCE / 2).await;
-            pulse.beat();
+    async fn watchdog_expires_after_last_reset() {
+        let start = Instant::now();
+        let watchdog = Watchdog::new();
+        let progress = async {
+            sleep(STALL_TIMEOUT / 2).await;
+            watchdog.reset();
         };
-        tokio::join!(beats, pulse.stops());
-        assert!(begun.elapsed() >= SILENCE * 3 / 2, "{:?}", begun.elapsed());
+        tokio::join!(progress, watchdog.expired());
+        assert!(start.elapsed() >= STALL_TIMEOUT * 3 / 2, "{:?}", start.elapsed());
     }
 }

@@ -1,4 +1,4 @@
-//! Requests as they go out: encoded once, and signed as they are.
+//! Builds requests. Paths and queries are encoded once and signed in that form.
 
 use http::{
     HeaderMap, HeaderValue, Method, Request, Uri,
@@ -7,22 +7,22 @@ use http::{
 use lightningstor_sigv4::{Endpoint, Signer, encode_path, encode_value};
 use time::OffsetDateTime;
 
-use crate::{Account, At, S3, S3Error, endpoint::BucketEndpoint, payload::Payload};
+use crate::{Account, ObjectRef, S3, S3Error, endpoint::BucketEndpoint, payload::Payload};
 
-/// What S3 is asked.
+/// An S3 request before encoding and signing.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ask<'a> {
+pub(crate) struct RequestSpec<'a> {
     pub(crate) method: Method,
-    /// Empty: the whole cloud.
+    /// Empty for service-level requests.
     pub(crate) bucket: &'a str,
-    /// Empty: the bucket.
+    /// Empty for bucket-level requests.
     pub(crate) key: &'a str,
-    /// Names with their values, as they are; some need none.
+    /// Unencoded query parameters. Values may be empty.
     pub(crate) query: Vec<(&'a str, &'a str)>,
     pub(crate) headers: HeaderMap,
 }
 
-impl Ask<'_> {
+impl RequestSpec<'_> {
     pub(crate) fn path(&self) -> String {
         let Self { bucket, key, .. } = self;
         encode_path(&if key.is_empty() { format!("/{bucket}") } else { format!("/{bucket}/{key}") })
@@ -37,65 +37,71 @@ impl Ask<'_> {
     }
 }
 
-/// The request, with the headers that its payload needs.
-pub(crate) fn signed(
-    ask: &Ask<'_>,
-    place: &BucketEndpoint,
+/// Builds a signed request with the headers that its payload needs.
+pub(crate) fn build_signed(
+    spec: &RequestSpec<'_>,
+    endpoint: &BucketEndpoint,
     account: &Account,
     payload: &Payload,
     now: OffsetDateTime,
 ) -> Result<Request<()>, S3Error> {
-    let strange = |what: &str| S3Error::Strange(format!("the request cannot be made: {what}"));
-    let (path, query) = (ask.path(), ask.query());
-    let mut headers = ask.headers.clone();
-    let host = HeaderValue::from_str(place.authority.as_str());
-    headers.insert(HOST, host.map_err(|error| strange(&error.to_string()))?);
-    let own: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
+    let build_error = |reason: &str| S3Error::Strange(format!("the request cannot be made: {reason}"));
+    let path = spec.path();
+    let query = spec.query();
+    let mut headers = spec.headers.clone();
+    let host = HeaderValue::from_str(endpoint.authority.as_str());
+    headers.insert(HOST, host.map_err(|error| build_error(&error.to_string()))?);
+    let header_pairs: Vec<_> =
+        headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
     let request = lightningstor_sigv4::Request {
-        method: ask.method.as_str(),
+        method: spec.method.as_str(),
         path: &path,
         query: &query,
-        headers: &own,
+        headers: &header_pairs,
     };
     let signer = Signer {
         access_key: &account.access_key,
         secret_key: &account.secret_key,
         session_token: account.session_token.as_deref(),
-        endpoint: &Endpoint::s3(&place.region),
+        endpoint: &Endpoint::s3(&endpoint.region),
         now,
     };
-    let added = signer.sign_headers(&request, &payload.hash).map_err(|error| strange(&error.to_string()))?;
-    for (name, value) in added {
-        headers.insert(name, HeaderValue::try_from(value).map_err(|error| strange(&error.to_string()))?);
+    let auth_headers =
+        signer.sign_headers(&request, &payload.hash).map_err(|error| build_error(&error.to_string()))?;
+    for (name, value) in auth_headers {
+        headers.insert(name, HeaderValue::try_from(value).map_err(|error| build_error(&error.to_string()))?);
     }
-    // Not signed, because it is the connection's. Without any data as well, some servers want to read it.
-    if ask.method == Method::PUT || ask.method == Method::POST {
+    // `Content-Length` belongs to the transport and is not signed. Some servers require it even for an empty
+    // body.
+    if spec.method == Method::PUT || spec.method == Method::POST {
         headers.insert(CONTENT_LENGTH, payload.bytes().into());
     }
-    let question = if query.is_empty() { "" } else { "?" };
+    let separator = if query.is_empty() { "" } else { "?" };
     let mut request = Request::new(());
-    let uri = format!("{place}{path}{question}{query}").parse::<Uri>();
-    *request.uri_mut() = uri.map_err(|error| strange(&error.to_string()))?;
-    *request.method_mut() = ask.method.clone();
+    let uri = format!("{endpoint}{path}{separator}{query}").parse::<Uri>();
+    *request.uri_mut() = uri.map_err(|error| build_error(&error.to_string()))?;
+    *request.method_mut() = spec.method.clone();
     *request.headers_mut() = headers;
     Ok(request)
 }
 
 impl S3 {
-    /// A presigned URL that downloads an object for so many seconds.
+    /// Returns a presigned download URL that is valid for `lifetime_s` seconds.
     ///
     /// # Errors
-    /// When that is not between a second and seven days.
-    pub fn presign(&self, at: At<'_>, lifetime_s: u32) -> Result<String, S3Error> {
-        let (place, ask) = (self.place_of(at.bucket), at.ask(Method::GET));
+    /// If the lifetime is not between one second and seven days.
+    pub fn presign(&self, at: ObjectRef<'_>, lifetime_s: u32) -> Result<String, S3Error> {
+        let endpoint = self.endpoint_for(at.bucket);
+        let spec = at.request_spec(Method::GET);
         // Browsers leave a default port out of the Host header.
-        let (host, default_port) =
-            (place.authority.as_str(), if place.scheme == *"https" { ":443" } else { ":80" });
-        let (host, path) = (host.trim_end_matches(default_port), ask.path());
+        let host = endpoint.authority.as_str();
+        let default_port = if endpoint.scheme == *"https" { ":443" } else { ":80" };
+        let host = host.trim_end_matches(default_port);
+        let path = spec.path();
         let request = lightningstor_sigv4::Request {
             method: "GET",
             path: &path,
-            query: &ask.query(),
+            query: &spec.query(),
             headers: &[("host", host.as_bytes())],
         };
         let Account { access_key, secret_key, session_token, .. } = &*self.account();
@@ -103,12 +109,12 @@ impl S3 {
             access_key,
             secret_key,
             session_token: session_token.as_deref(),
-            endpoint: &Endpoint::s3(&place.region),
+            endpoint: &Endpoint::s3(&endpoint.region),
             now: OffsetDateTime::now_utc(),
         };
         let query =
             signer.sign_query(&request, lifetime_s).map_err(|error| S3Error::Strange(error.to_string()))?;
-        Ok(format!("{}://{host}{path}?{query}", place.scheme))
+        Ok(format!("{}://{host}{path}?{query}", endpoint.scheme))
     }
 }
 
@@ -128,49 +134,50 @@ mod tests {
         }
     }
 
-    fn request(ask: &Ask<'_>, text: &str) -> Request<()> {
-        let place = BucketEndpoint::parse("https://s3.test", "eu").unwrap();
-        signed(ask, &place, &account(), &Payload::text(text), OffsetDateTime::UNIX_EPOCH).unwrap()
+    fn request(spec: &RequestSpec<'_>, text: &str) -> Request<()> {
+        let endpoint = BucketEndpoint::parse("https://s3.test", "eu").unwrap();
+        build_signed(spec, &endpoint, &account(), &Payload::text(text), OffsetDateTime::UNIX_EPOCH).unwrap()
     }
 
     #[test]
-    fn keys_of_all_kinds_arrive_as_they_are_and_are_signed_so() {
+    fn unusual_keys_are_preserved_and_signed() {
         for (key, path) in [
             ("a b+c%20", "/photos/a%20b%2Bc%2520"),
             ("/a//../b/", "/photos//a//../b/"),
             ("\u{fc}\u{1}?#", "/photos/%C3%BC%01%3F%23"),
         ] {
-            let ask = Ask {
+            let spec = RequestSpec {
                 bucket: "photos",
                 key,
                 query: vec![("tagging", ""), ("versionId", "+/=")],
-                ..Ask::default()
+                ..RequestSpec::default()
             };
-            let request = request(&ask, "");
+            let request = request(&spec, "");
             assert_eq!(
                 request.uri().to_string(),
                 format!("https://s3.test{path}?tagging&versionId=%2B%2F%3D")
             );
             let headers: Vec<_> =
                 request.headers().iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
-            let arrived = lightningstor_sigv4::Request {
+            let server_request = lightningstor_sigv4::Request {
                 method: "GET",
                 path,
                 query: request.uri().query().unwrap(),
                 headers: &headers,
             };
-            let caller = authenticate(&arrived, &Endpoint::s3("eu"), OffsetDateTime::UNIX_EPOCH).unwrap();
-            let Caller::Signed(claim) = caller else { panic!("it is not signed") };
+            let caller =
+                authenticate(&server_request, &Endpoint::s3("eu"), OffsetDateTime::UNIX_EPOCH).unwrap();
+            let Caller::Signed(claim) = caller else { panic!("the request is not signed") };
             let key = SigningKey::derive("secret", claim.scope());
             claim.verify(&key).unwrap();
         }
     }
 
     #[test]
-    fn what_could_have_data_says_how_much() {
+    fn put_has_content_length_and_get_does_not() {
         let length = |method, text| {
-            let ask = Ask { method, bucket: "photos", ..Ask::default() };
-            request(&ask, text).headers().get(CONTENT_LENGTH).cloned()
+            let spec = RequestSpec { method, bucket: "photos", ..RequestSpec::default() };
+            request(&spec, text).headers().get(CONTENT_LENGTH).cloned()
         };
         assert_eq!(length(Method::PUT, ""), Some(HeaderValue::from_static("0")));
         assert_eq!(length(Method::PUT, "12"), Some(HeaderValue::from_static("2")));

@@ -1,86 +1,67 @@
-//! Buckets and their settings. Settings are documents that come and go as they are.
+//! Buckets and their settings. Configuration documents are passed through unchanged.
 
 use http::Method;
 
-use crate::{S3, S3Error, request::Ask, xml::Element};
+use crate::{S3, S3Error, request::RequestSpec, xml::Element};
 
-/// A bucket's question.
-fn ask<'a>(method: Method, bucket: &'a str, setting: &'a str) -> Ask<'a> {
+fn bucket_request<'a>(method: Method, bucket: &'a str, setting: &'a str) -> RequestSpec<'a> {
     let query = if setting.is_empty() { Vec::new() } else { vec![(setting, "")] };
-    Ask { method, bucket, query, ..Ask::default() }
+    RequestSpec { method, bucket, query, ..RequestSpec::default() }
 }
 
 impl S3 {
-    /// Creates a bucket. One that is there already, and is the caller's, is no failure.
-    ///
-    /// # Errors
-    /// Any.
+    /// Creates a bucket. Succeeds if the caller already owns it.
     pub async fn create_bucket(&self, bucket: &str) -> Result<(), S3Error> {
-        match self.ask(&ask(Method::PUT, bucket, ""), "").await {
+        match self.send_with_retry(&bucket_request(Method::PUT, bucket, ""), "").await {
             Err(error) if error.code() != "BucketAlreadyOwnedByYou" => Err(error),
             _ => Ok(()),
         }
     }
 
     /// Deletes a bucket, which must be empty.
-    ///
-    /// # Errors
-    /// Any.
     pub async fn delete_bucket(&self, bucket: &str) -> Result<(), S3Error> {
-        self.ask(&ask(Method::DELETE, bucket, ""), "").await.map(drop)
+        self.send_with_retry(&bucket_request(Method::DELETE, bucket, ""), "").await.map(drop)
     }
 
-    /// A setting's document; `None` where nobody has set it, or the server has no such settings.
+    /// Returns a configuration document, or `None` if it is unset or the server does not support it.
     ///
     /// # Errors
-    /// Any, also that there is no such bucket.
+    /// If the bucket does not exist or the request fails.
     pub async fn setting(&self, bucket: &str, setting: &str) -> Result<Option<String>, S3Error> {
         match self.document(bucket, setting).await {
             Ok(document) => Ok(Some(document)),
             Err(error) if error.code() == "NoSuchBucket" => Err(error),
-            Err(error) if error.is_missing() || error.is_unknown() => Ok(None),
+            Err(error) if error.is_missing() || error.is_unsupported() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// A setting's document, which is to be there.
+    /// Returns a configuration document that must exist.
     ///
     /// # Errors
-    /// Any, also that nobody has set it.
+    /// If the setting is unset or the request fails.
     pub async fn document(&self, bucket: &str, setting: &str) -> Result<String, S3Error> {
-        Ok(self.ask(&ask(Method::GET, bucket, setting), "").await?.text)
+        Ok(self.send_with_retry(&bucket_request(Method::GET, bucket, setting), "").await?.text)
     }
 
-    /// Deletes a setting's document. One that is not there is no failure.
-    ///
-    /// # Errors
-    /// Any.
+    /// Deletes a configuration document. Succeeds if it does not exist.
     pub async fn unset(&self, bucket: &str, setting: &str) -> Result<(), S3Error> {
-        self.ask(&ask(Method::DELETE, bucket, setting), "").await.map(drop)
+        self.send_with_retry(&bucket_request(Method::DELETE, bucket, setting), "").await.map(drop)
     }
 
-    /// Replaces a setting's document.
-    ///
-    /// # Errors
-    /// Any.
+    /// Replaces a configuration document.
     pub async fn set(&self, bucket: &str, setting: &str, document: &str) -> Result<(), S3Error> {
-        self.ask(&ask(Method::PUT, bucket, setting), document).await.map(drop)
+        self.send_with_retry(&bucket_request(Method::PUT, bucket, setting), document).await.map(drop)
     }
 
-    /// `Enabled` or `Suspended`; `None` where there have never been versions.
-    ///
-    /// # Errors
-    /// Any.
+    /// Returns the versioning status, `Enabled` or `Suspended`, or `None` if versioning was never configured.
     pub async fn versioning(&self, bucket: &str) -> Result<Option<String>, S3Error> {
         let Some(document) = self.setting(bucket, "versioning").await? else { return Ok(None) };
-        let status = Element::parse(&document).unwrap_or_default().text_of("Status").to_owned();
+        let status = Element::parse(&document).unwrap_or_default().child_text("Status").to_owned();
         Ok(Some(status).filter(|status| !status.is_empty()))
     }
 
-    /// Has a bucket keep versions (`Enabled`), or no more from now on (`Suspended`).
-    ///
-    /// # Errors
-    /// Any.
+    /// Sets the versioning status to `Enabled` or `Suspended`.
     pub async fn set_versioning(&self, bucket: &str, status: &str) -> Result<(), S3Error> {
         let document = format!(
             "<VersioningConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Status>{status}</Status>\

@@ -1,4 +1,4 @@
-//! Uploads in parts. Those that were begun and not ended are known, so that nothing of them stays.
+//! Multipart upload requests. The client tracks unfinished uploads so that it can abort them.
 
 use std::{mem, time::Duration};
 
@@ -7,17 +7,17 @@ use http::{HeaderMap, Method, StatusCode};
 use tokio::time::timeout;
 
 use crate::{
-    At, Crc, Data, S3, S3Error,
+    Crc, Data, ObjectRef, S3, S3Error,
     checksum::{self, CRC64},
     lock,
     objects::{MD5, text},
-    request::Ask,
+    request::RequestSpec,
 };
 
-/// Somebody who ends a command does not wait longer for what it leaves.
-const GIVEN_UP_AT_MOST: Duration = Duration::from_secs(10);
+/// Limits how long an interrupted command spends aborting its uploads.
+const ABORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An upload that was begun.
+/// A multipart upload in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Upload {
     bucket: String,
@@ -25,41 +25,35 @@ pub struct Upload {
     id: String,
 }
 
-/// A part that is there.
+/// An uploaded part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     etag: String,
-    /// Its checksum, which the server has compared with the one behind the data.
+    /// The part's checksum, which the server has verified against the trailer.
     crc: Option<u64>,
     bytes: u64,
 }
 
 impl Upload {
-    fn ask(&self, method: Method) -> Ask<'_> {
-        let mut ask = At::new(&self.bucket, &self.key).ask(method);
-        ask.query.push(("uploadId", self.id.as_str()));
-        ask
+    fn request_spec(&self, method: Method) -> RequestSpec<'_> {
+        let mut spec = ObjectRef::new(&self.bucket, &self.key).request_spec(method);
+        spec.query.push(("uploadId", self.id.as_str()));
+        spec
     }
 }
 
 impl S3 {
-    /// Begins an upload of an object with these headers. It ends by [`S3::complete`], [`S3::abandon`] or [`S3::give_up`].
-    ///
-    /// # Errors
-    /// Any.
-    pub async fn begin(&self, at: At<'_>, headers: HeaderMap) -> Result<Upload, S3Error> {
-        let mut ask = Ask { headers, ..at.ask(Method::POST) };
-        ask.query.push(("uploads", ""));
-        let id = self.ask(&ask, "").await?.xml()?.text_of("UploadId").to_owned();
+    /// Starts a multipart upload. End it with [`S3::complete`], [`S3::abandon`] or [`S3::abort_all_uploads`].
+    pub async fn begin(&self, at: ObjectRef<'_>, headers: HeaderMap) -> Result<Upload, S3Error> {
+        let mut spec = RequestSpec { headers, ..at.request_spec(Method::POST) };
+        spec.query.push(("uploads", ""));
+        let id = self.send_with_retry(&spec, "").await?.xml()?.child_text("UploadId").to_owned();
         let upload = Upload { bucket: at.bucket.to_owned(), key: at.key.to_owned(), id };
-        lock(&self.begun).push(upload.clone());
+        lock(&self.active_uploads).push(upload.clone());
         Ok(upload)
     }
 
-    /// Stores a part, once. The first has number 1.
-    ///
-    /// # Errors
-    /// Any.
+    /// Uploads a part. Part numbers start at 1. Does not retry.
     pub async fn put_part(
         &self,
         upload: &Upload,
@@ -79,59 +73,60 @@ impl S3 {
         md5: Option<[u8; 16]>,
     ) -> Result<Part, S3Error> {
         let number = number.to_string();
-        let mut ask = upload.ask(Method::PUT);
+        let mut spec = upload.request_spec(Method::PUT);
         if let Some(md5) = md5.and_then(|md5| STANDARD.encode(md5).parse().ok()) {
-            ask.headers.insert(MD5, md5);
+            spec.headers.insert(MD5, md5);
         }
-        ask.query.push(("partNumber", number.as_str()));
-        let headers = self.send(ask, bytes, data).await?;
+        spec.query.push(("partNumber", number.as_str()));
+        let headers = self.send(spec, bytes, data).await?;
         let etag = text(&headers, "etag").unwrap_or_default().to_owned();
         Ok(Part { etag, crc: text(&headers, CRC64).and_then(checksum::parse), bytes })
     }
 
-    /// Makes an object of all parts, in their order.
+    /// Completes an upload from `parts`, in the given order.
     ///
     /// # Errors
-    /// [`S3Error::Changed`] when its checksum is not that of the parts, and others.
+    /// [`S3Error::Changed`] if the object's checksum does not match those of the parts.
     pub async fn complete(&self, upload: &Upload, parts: &[Part]) -> Result<(), S3Error> {
         let part = |(number, part): (usize, &Part)| {
             format!("<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>", part.etag)
         };
-        let parts_told: String = (1..).zip(parts).map(part).collect();
+        let parts_xml: String = (1..).zip(parts).map(part).collect();
         let document = format!(
-            "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts_told}\
+            "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{parts_xml}\
              </CompleteMultipartUpload>"
         );
-        let told = self.ask(&upload.ask(Method::POST), &document).await?.xml()?;
+        let response = self.send_with_retry(&upload.request_spec(Method::POST), &document).await?.xml()?;
         // S3 sends the status first, so a completion can fail with 200 OK.
-        if told.name == "Error" {
-            return Err(S3Error::refused(StatusCode::INTERNAL_SERVER_ERROR, &told));
+        if response.name == "Error" {
+            return Err(S3Error::from_response(StatusCode::INTERNAL_SERVER_ERROR, &response));
         }
-        lock(&self.begun).retain(|begun| begun != upload);
-        let sums: Option<Vec<_>> = parts.iter().map(|part| Some((part.crc?, part.bytes))).collect();
-        let value = checksum::parse(told.text_of("ChecksumCRC64NVME"));
-        let whole = value.map(|value| Crc { algorithm: crc_fast::CrcAlgorithm::Crc64Nvme, value });
-        let is_same = whole.zip(sums).is_none_or(|(whole, sums)| whole.is_of(sums));
-        if is_same { Ok(()) } else { Err(S3Error::Changed) }
+        lock(&self.active_uploads).retain(|active| active != upload);
+        let part_crcs: Option<Vec<_>> = parts.iter().map(|part| Some((part.crc?, part.bytes))).collect();
+        let value = checksum::parse(response.child_text("ChecksumCRC64NVME"));
+        let object_crc = value.map(|value| Crc { algorithm: crc_fast::CrcAlgorithm::Crc64Nvme, value });
+        let crc_matches = object_crc
+            .zip(part_crcs)
+            .is_none_or(|(object_crc, part_crcs)| object_crc.matches_parts(part_crcs));
+        if crc_matches { Ok(()) } else { Err(S3Error::Changed) }
     }
 
-    /// Ends an upload without an object. Nothing of it stays.
+    /// Aborts an upload and discards its parts.
     ///
-    /// # Errors
-    /// Any. Where the server is away, a lifecycle rule of the bucket has to end it.
+    /// If the server is unreachable, the upload remains until a lifecycle rule aborts it.
     pub async fn abandon(&self, upload: &Upload) -> Result<(), S3Error> {
-        lock(&self.begun).retain(|begun| begun != upload);
-        self.ask(&upload.ask(Method::DELETE), "").await.map(drop)
+        lock(&self.active_uploads).retain(|begun| begun != upload);
+        self.send_with_retry(&upload.request_spec(Method::DELETE), "").await.map(drop)
     }
 
-    /// Abandons whatever was begun by this client and has not ended, whoever has begun it.
-    pub async fn give_up(&self) {
-        let begun = mem::take(&mut *lock(&self.begun));
-        let all = async {
-            for upload in &begun {
+    /// Aborts every unfinished upload of this client, including those of other tasks.
+    pub async fn abort_all_uploads(&self) {
+        let uploads = mem::take(&mut *lock(&self.active_uploads));
+        let abort_all = async {
+            for upload in &uploads {
                 drop(self.abandon(upload).await);
             }
         };
-        drop(timeout(GIVEN_UP_AT_MOST, all).await);
+        drop(timeout(ABORT_TIMEOUT, abort_all).await);
     }
 }
