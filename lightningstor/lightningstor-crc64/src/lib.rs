@@ -1,8 +1,8 @@
-//! CRC-64/NVME, by which every byte that is stored or read is checked.
+//! CRC-64/NVME, the checksum that protects all stored and retrieved data.
 //!
-//! `crc-fast` multiplies 16 bytes at a time, or 64 where the processor has AVX-512. AMD's Zen 3 has no AVX-512 but can multiply
-//! 32, which takes half the time. This crate does so on such processors and leaves everything else to `crc-fast`; the checksums
-//! are the same. They find damage, not forgery.
+//! `crc-fast` folds 16 bytes at a time, or 64 with AVX-512. AMD Zen 3 lacks AVX-512 but can fold 32, which
+//! halves the time. This crate does that on such CPUs and otherwise delegates to `crc-fast`, with identical
+//! results. A CRC detects corruption, not tampering.
 //!
 //! ```
 //! use lightningstor_crc64::{Crc64, checksum};
@@ -18,40 +18,39 @@ mod x86;
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// The checksum of data that is there at once.
+/// Computes the checksum of a byte slice.
 pub fn checksum(data: &[u8]) -> u64 {
     let mut crc = Crc64::default();
     crc.update(data);
     crc.finish()
 }
 
-/// The checksum of data that arrives in pieces.
+/// Computes a checksum incrementally.
 #[derive(Clone, Debug)]
 pub struct Crc64 {
-    /// What the division of all data so far has left.
+    /// The remainder of the polynomial division so far.
     remainder: u64,
 }
 
 impl Default for Crc64 {
-    /// Nothing has arrived.
     fn default() -> Self {
         Self { remainder: u64::MAX }
     }
 }
 
 impl Crc64 {
-    /// Takes the next piece.
+    /// Adds data to the checksum.
     pub fn update(&mut self, data: &[u8]) {
         #[cfg(target_arch = "x86_64")]
-        if let Some((sum, rest)) = x86::add_up(self.remainder, data) {
+        if let Some((folded_block, rest)) = x86::fold(self.remainder, data) {
             self.remainder = 0;
-            self.divide(&sum);
+            self.divide(&folded_block);
             return self.divide(rest);
         }
         self.divide(data);
     }
 
-    /// The checksum of all that has arrived.
+    /// Returns the checksum of all data added.
     pub fn finish(self) -> u64 {
         !self.remainder
     }
