@@ -2,28 +2,28 @@
 
 use std::fmt;
 
-/// Largest block.
+/// The maximum size of a block.
 pub const BLOCK_BYTES_MAX: usize = 4 << 20;
 
-/// Names a piece of data that is as many blocks as it needs. Never used again.
+/// Identifies data stored as a sequence of blocks. IDs are never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DataId(pub [u8; 16]);
 
-/// Names a disk, for as long as its folder is there.
+/// Identifies a disk for the lifetime of its directory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskId(pub [u8; 16]);
 
-/// One block of a piece of data.
+/// Identifies one block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BlockId {
-    /// Of which data.
+    /// The data that the block belongs to.
     pub data: DataId,
-    /// Which one, from 0.
+    /// The block's zero-based position in the data.
     pub index: u32,
 }
 
 impl BlockId {
-    /// Bytes of an id on the disk.
+    /// The encoded size of an ID.
     pub(crate) const BYTES: usize = 20;
 
     pub(crate) fn encode(self) -> [u8; Self::BYTES] {
@@ -34,7 +34,8 @@ impl BlockId {
     }
 
     pub(crate) fn decode(bytes: [u8; Self::BYTES]) -> Self {
-        let (mut data, mut index) = ([0; 16], [0; 4]);
+        let mut data = [0; 16];
+        let mut index = [0; 4];
         data.copy_from_slice(&bytes[..16]);
         index.copy_from_slice(&bytes[16..]);
         Self { data: DataId(data), index: u32::from_be_bytes(index) }

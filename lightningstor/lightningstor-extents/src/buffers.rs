@@ -1,9 +1,9 @@
-//! Buffers for blocks on their way, used again and again: of a new one, the kernel clears every page before anything is in it.
+//! A pool of block buffers, which avoids the cost of the kernel zeroing new pages.
 //!
-//! What is in a buffer is left from its last use, so nobody may see more of it than has been filled.
+//! A reused buffer holds stale data, so only the filled part may be exposed.
 //!
-//! The disk takes whole pages, which have to lie at multiples of 4 KiB in memory too. In a record, the body begins behind the head, and
-//! data in a buffer begins as far behind such a multiple: its pages can be written from where they are.
+//! Direct I/O needs whole pages that are 4 KiB-aligned in memory. Data in a buffer starts at the same page
+//! offset as a record's body does after its header, so the pages can be written without a copy.
 
 use std::{
     fmt,
@@ -17,80 +17,80 @@ use crate::{
     record::{CHUNK_BYTES, PAGE_BYTES, head_bytes},
 };
 
-/// Sizes of buffers that are used again: most reads are of 1 MiB, and all of whole chunks; blocks of large objects are whole.
-const SIZES: [usize; 2] = [(1 << 20) + 2 * CHUNK_BYTES, BLOCK_BYTES_MAX];
-/// Less gets a buffer of its own size: whoever keeps a little data must not keep a large buffer with it.
-const BYTES_MIN: usize = 256 << 10;
-/// So much waits of each size; more is given back to the system.
+/// Most reads are 1 MiB rounded out to whole chunks, and large objects use full-size blocks.
+const SIZE_CLASSES: [usize; 2] = [(1 << 20) + 2 * CHUNK_BYTES, BLOCK_BYTES_MAX];
+/// Smaller buffers are allocated at their exact size, so that a little data does not pin a large buffer.
+const POOLED_BYTES_MIN: usize = 256 << 10;
+/// The limit on idle memory per size class. Further buffers are freed.
 const SPARE_BYTES_MAX: usize = 20 << 20;
 
-/// Those of the process.
-pub(crate) static BUFFERS: Buffers = Buffers::new();
+/// The process-wide pool.
+pub(crate) static BUFFER_POOL: BufferPool = BufferPool::new();
 
-/// Buffers that wait for their next use, by size.
-pub(crate) struct Buffers([Mutex<Vec<Vec<u8>>>; SIZES.len()]);
+/// Idle buffers, by size class.
+pub(crate) struct BufferPool([Mutex<Vec<Vec<u8>>>; SIZE_CLASSES.len()]);
 
-/// A buffer in use. Dropped, it waits for the next one who needs it.
+/// A buffer that returns to the pool when dropped.
 pub struct Buffer {
     /// A page longer than the buffer's size.
     memory: Vec<u8>,
-    /// Where the data begins in it, and how much that is.
+    /// The offset of the data in `memory`.
     start: usize,
     bytes: usize,
-    home: &'static Buffers,
+    pool: &'static BufferPool,
 }
 
-/// The number of the size that is used for so many bytes; `None`: their own.
-fn size_for(bytes: usize) -> Option<usize> {
-    SIZES.iter().position(|size| (BYTES_MIN..=*size).contains(&bytes))
+/// Returns the index of the size class, or `None` if this size is not pooled.
+fn size_class(bytes: usize) -> Option<usize> {
+    SIZE_CLASSES.iter().position(|size| (POOLED_BYTES_MIN..=*size).contains(&bytes))
 }
 
-impl Buffers {
+impl BufferPool {
     const fn new() -> Self {
-        Self([const { Mutex::new(Vec::new()) }; SIZES.len()])
+        Self([const { Mutex::new(Vec::new()) }; SIZE_CLASSES.len()])
     }
 
-    /// A buffer of so many bytes, whatever they are.
+    /// Returns a buffer of length `bytes` with arbitrary contents.
     pub(crate) fn take(&'static self, bytes: usize) -> Buffer {
-        let number = size_for(bytes);
-        let spare = number.and_then(|number| self.spare(number).pop());
-        let size = number.map_or(bytes, |number| SIZES[number]);
+        let class = size_class(bytes);
+        let spare = class.and_then(|class| self.free_list(class).pop());
+        let size = class.map_or(bytes, |class| SIZE_CLASSES[class]);
         let memory = spare.unwrap_or_else(|| vec![0; size + PAGE_BYTES]);
-        // Who does not know where the data ends asks for a byte more, which stays empty.
-        let head = head_bytes(bytes.saturating_sub(1));
-        let start = head.wrapping_sub(memory.as_ptr().addr()) % PAGE_BYTES;
-        Buffer { memory, start, bytes, home: self }
+        // Callers that must detect the end of the data request one extra byte, which stays unused.
+        let header_len = head_bytes(bytes.saturating_sub(1));
+        let start = header_len.wrapping_sub(memory.as_ptr().addr()) % PAGE_BYTES;
+        Buffer { memory, start, bytes, pool: self }
     }
 
-    fn spare(&self, number: usize) -> MutexGuard<'_, Vec<Vec<u8>>> {
-        self.0[number].lock().unwrap_or_else(PoisonError::into_inner)
+    fn free_list(&self, class: usize) -> MutexGuard<'_, Vec<Vec<u8>>> {
+        self.0[class].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Buffer {
-    /// A buffer of so many bytes, whatever they are. A large block that fills it, or all but its last byte, is written to a disk without
-    /// a copy.
+    /// Returns a buffer of length `bytes` with arbitrary contents. A large block that fills it, or all but
+    /// its last byte, is written to disk without a copy.
     pub fn new(bytes: usize) -> Self {
-        BUFFERS.take(bytes)
+        BUFFER_POOL.take(bytes)
     }
 
-    /// How much it can hold, wherever the data begins.
-    fn size(&self) -> usize {
+    /// The capacity, excluding the page reserved for alignment.
+    fn capacity(&self) -> usize {
         self.memory.len() - PAGE_BYTES
     }
 
-    /// Leaves out what is behind so many bytes.
+    /// Shortens the buffer to at most `bytes`.
     pub fn truncate(&mut self, bytes: usize) {
         self.bytes = self.bytes.min(bytes);
     }
 
-    /// What was filled, for whoever wants it. The buffer is free again once nobody has a part of it. If much was left out, what is left
-    /// moves into a smaller one.
+    /// Converts the buffer to `Bytes`. It returns to the pool when the last slice is dropped. Data that now
+    /// fits a smaller size class is copied to a smaller buffer.
     pub fn freeze(self) -> Bytes {
-        if size_for(self.bytes) == size_for(self.size()) {
+        if size_class(self.bytes) == size_class(self.capacity()) {
             return Bytes::from_owner(self);
         }
-        let mut smaller = self.home.take(self.bytes);
+        let mut smaller = self.pool.take(self.bytes);
         smaller.as_mut().copy_from_slice(self.as_ref());
         Bytes::from_owner(smaller)
     }
@@ -116,9 +116,9 @@ impl fmt::Debug for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        let Some(number) = SIZES.iter().position(|size| *size == self.size()) else { return };
-        let mut spare = self.home.spare(number);
-        if (spare.len() + 1) * SIZES[number] <= SPARE_BYTES_MAX {
+        let Some(class) = SIZE_CLASSES.iter().position(|size| *size == self.capacity()) else { return };
+        let mut spare = self.pool.free_list(class);
+        if (spare.len() + 1) * SIZE_CLASSES[class] <= SPARE_BYTES_MAX {
             spare.push(std::mem::take(&mut self.memory));
         }
     }
@@ -129,77 +129,77 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffer_is_used_again_once_nobody_has_a_part_of_it() {
-        static HOME: Buffers = Buffers::new();
-        for (number, (bytes, less)) in
-            [(1 << 20, BYTES_MIN), (BLOCK_BYTES_MAX, 3 << 20)].into_iter().enumerate()
+    fn buffer_is_reused_after_last_slice_is_dropped() {
+        static POOL: BufferPool = BufferPool::new();
+        for (class, (bytes, smaller_bytes)) in
+            [(1 << 20, POOLED_BYTES_MIN), (BLOCK_BYTES_MAX, 3 << 20)].into_iter().enumerate()
         {
-            let mut buffer = HOME.take(bytes);
+            let mut buffer = POOL.take(bytes);
             buffer.as_mut().fill(7);
-            let place = buffer.memory.as_ptr();
+            let address = buffer.memory.as_ptr();
             let whole = buffer.freeze();
             let part = whole.slice(10..20);
             drop(whole);
-            assert_eq!(HOME.spare(number).len(), 0);
+            assert_eq!(POOL.free_list(class).len(), 0);
             assert_eq!(part, [7_u8; 10][..]);
             drop(part);
-            let again = HOME.take(less);
-            assert_eq!((again.memory.as_ptr(), again.as_ref().len()), (place, less));
+            let reused = POOL.take(smaller_bytes);
+            assert_eq!((reused.memory.as_ptr(), reused.as_ref().len()), (address, smaller_bytes));
         }
     }
 
     #[test]
-    fn data_begins_in_a_buffer_as_it_does_in_a_record_whoever_had_it_before() {
-        static HOME: Buffers = Buffers::new();
-        for bytes in [10, 10_000, 1 << 20, BYTES_MIN, 700_000, BLOCK_BYTES_MAX, 2 << 20, 3_000_000] {
-            for more in [0, 1] {
-                let mut buffer = HOME.take(bytes + more);
+    fn data_is_aligned_like_record_body_after_reuse() {
+        static POOL: BufferPool = BufferPool::new();
+        for bytes in [10, 10_000, 1 << 20, POOLED_BYTES_MIN, 700_000, BLOCK_BYTES_MAX, 2 << 20, 3_000_000] {
+            for extra in [0, 1] {
+                let mut buffer = POOL.take(bytes + extra);
                 buffer.truncate(bytes);
-                let behind = buffer.as_ref().as_ptr().addr() % PAGE_BYTES;
-                assert_eq!(behind, head_bytes(bytes), "{bytes} bytes of {}", bytes + more);
+                let page_offset = buffer.as_ref().as_ptr().addr() % PAGE_BYTES;
+                assert_eq!(page_offset, head_bytes(bytes), "{bytes} bytes of {}", bytes + extra);
             }
         }
-        assert!((0..SIZES.len()).all(|number| HOME.spare(number).len() == 1));
+        assert!((0..SIZE_CLASSES.len()).all(|class| POOL.free_list(class).len() == 1));
     }
 
     #[test]
-    fn no_more_buffers_wait_than_are_worth_it() {
-        static HOME: Buffers = Buffers::new();
-        for (number, size) in SIZES.into_iter().enumerate() {
-            let taken: Vec<_> = (0..30).map(|_| HOME.take(size)).collect();
-            drop(taken);
-            assert_eq!(HOME.spare(number).len(), SPARE_BYTES_MAX / size);
+    fn idle_buffers_are_limited() {
+        static POOL: BufferPool = BufferPool::new();
+        for (class, size) in SIZE_CLASSES.into_iter().enumerate() {
+            let buffers: Vec<_> = (0..30).map(|_| POOL.take(size)).collect();
+            drop(buffers);
+            assert_eq!(POOL.free_list(class).len(), SPARE_BYTES_MAX / size);
         }
     }
 
     #[test]
-    fn small_and_huge_amounts_have_buffers_of_their_own_size() {
-        static HOME: Buffers = Buffers::new();
-        for bytes in [0, 1, BYTES_MIN - 1, BLOCK_BYTES_MAX + 1] {
-            let buffer = HOME.take(bytes);
-            assert_eq!((buffer.size(), buffer.as_ref().len()), (bytes, bytes));
+    fn small_and_huge_buffers_are_not_pooled() {
+        static POOL: BufferPool = BufferPool::new();
+        for bytes in [0, 1, POOLED_BYTES_MIN - 1, BLOCK_BYTES_MAX + 1] {
+            let buffer = POOL.take(bytes);
+            assert_eq!((buffer.capacity(), buffer.as_ref().len()), (bytes, bytes));
         }
-        assert!((0..SIZES.len()).all(|number| HOME.spare(number).is_empty()));
+        assert!((0..SIZE_CLASSES.len()).all(|class| POOL.free_list(class).is_empty()));
     }
 
     #[test]
-    fn who_keeps_a_little_data_keeps_no_large_buffer() {
-        static HOME: Buffers = Buffers::new();
-        for (number, (bytes, kept)) in
-            [(1 << 20, BYTES_MIN - 1), (BLOCK_BYTES_MAX, 1 << 20)].into_iter().enumerate()
+    fn freeze_releases_oversized_buffer() {
+        static POOL: BufferPool = BufferPool::new();
+        for (class, (bytes, length)) in
+            [(1 << 20, POOLED_BYTES_MIN - 1), (BLOCK_BYTES_MAX, 1 << 20)].into_iter().enumerate()
         {
-            let mut buffer = HOME.take(bytes);
+            let mut buffer = POOL.take(bytes);
             buffer.as_mut().fill(7);
-            buffer.truncate(kept);
+            buffer.truncate(length);
             let frozen = buffer.freeze();
-            assert_eq!(HOME.spare(number).len(), 1);
-            assert!(frozen == vec![7_u8; kept]);
+            assert_eq!(POOL.free_list(class).len(), 1);
+            assert!(frozen == vec![7_u8; length]);
         }
     }
 
     #[test]
-    fn nobody_sees_what_was_left_out() {
-        let mut buffer = Buffer::new(BYTES_MIN);
+    fn truncated_bytes_are_never_exposed() {
+        let mut buffer = Buffer::new(POOLED_BYTES_MIN);
         buffer.as_mut().fill(1);
         buffer.truncate(3);
         buffer.truncate(9);

@@ -1,4 +1,4 @@
-//! A disk: a folder of extents, and the ways to use it.
+//! The public API of a disk, which is a directory of extents.
 
 mod compaction;
 mod opening;
@@ -24,24 +24,24 @@ use crate::{
     index::Index,
     record::{ALIGN, Header, Kind},
     write_batch::WriteBatch,
-    writer::{Job, Pending, RESERVE, Writer, free_bytes, has_room, size_bytes},
+    writer::{Job, PREALLOCATE_PAGES, QueuedJob, Writer, free_bytes, has_space, size_bytes},
 };
 
-/// Jobs that wait for the disk.
+/// The maximum number of queued jobs.
 const QUEUE_MAX: usize = 4_096;
-/// KiB of blocks that wait or are being written.
+/// The maximum size of queued and in-flight blocks.
 const QUEUE_KIB_MAX: u32 = 64 << 10;
-/// A disk is short of space when it can take less than this part of its size...
-const SHORT_SHARE: u64 = 20;
-/// ...and less than this.
-const SHORT_BYTES_MAX: u64 = 4 << 30;
+/// A disk is low on space when its usable free space is below both its size divided by this and
+/// `LOW_SPACE_BYTES_MAX`.
+const LOW_SPACE_DIVISOR: u64 = 20;
+const LOW_SPACE_BYTES_MAX: u64 = 4 << 30;
 
-/// How a disk is used.
+/// Options for opening a disk.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// Size of an extent.
     pub extent_bytes: u64,
-    /// So much stays free on the file system.
+    /// The space to leave free on the file system.
     pub free_bytes_min: u64,
 }
 
@@ -51,46 +51,45 @@ impl Default for Options {
     }
 }
 
-/// What a disk holds.
+/// A disk's space usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// Blocks.
+    /// The number of live blocks.
     pub blocks: usize,
-    /// Bytes of the extents.
+    /// The total size of the extents.
     pub bytes: u64,
-    /// Bytes of the blocks in them.
+    /// The size of the live records in the extents.
     pub live_bytes: u64,
-    /// Bytes that the file system has left.
+    /// The free space on the file system.
     pub free_bytes: u64,
-    /// Bytes of the file system.
+    /// The size of the file system.
     pub size_bytes: u64,
-    /// Whether it takes no more blocks until there is room again.
+    /// Whether the disk rejects new blocks for lack of space.
     pub is_full: bool,
-    /// Whether it is full, or nearly so.
+    /// Whether the disk is full or nearly full.
     pub is_short: bool,
 }
 
-/// A disk. Clones are of the same one. Dropped for the last time, it writes what it has taken.
+/// A cloneable handle to a disk. Dropping the last handle waits for queued writes.
 #[derive(Debug, Clone)]
 pub struct Disk(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    folder: PathBuf,
+    dir: PathBuf,
     id: DiskId,
     index: Arc<RwLock<Index>>,
-    /// Size at which an extent is full, in units of 4 KiB.
-    extent_room: u32,
-    /// So much stays free on the file system.
+    extent_pages_max: u32,
+    /// The space to leave free on the file system.
     free_bytes_min: u64,
-    /// Extents of which something could not be read, and when that was.
-    stuck: Mutex<HashMap<u32, Instant>>,
-    failed: Arc<OnceLock<Arc<io::Error>>>,
-    room: Arc<Semaphore>,
-    queue: Option<mpsc::Sender<Pending>>,
+    /// Extents whose compaction hit a read error, and when.
+    failed_compactions: Mutex<HashMap<u32, Instant>>,
+    failure: Arc<OnceLock<Arc<io::Error>>>,
+    queue_capacity: Arc<Semaphore>,
+    queue: Option<mpsc::Sender<QueuedJob>>,
     thread: Option<JoinHandle<()>>,
-    /// Held against other processes.
-    _claim: Flock<File>,
+    /// Keeps other processes from opening the disk.
+    _lock: Flock<File>,
 }
 
 impl Drop for Inner {
@@ -105,153 +104,165 @@ impl Drop for Inner {
 }
 
 impl Disk {
-    /// Opens the disk in a folder, which is made if it is not there.
+    /// Opens the disk in a directory, creating the directory if necessary.
     ///
     /// # Errors
-    /// When another process has it open, or it cannot be read.
-    pub fn open(folder: &Path, options: &Options) -> Result<Self, OpenError> {
-        let failed = |source| OpenError::Io { path: folder.to_owned(), source };
-        fs::create_dir_all(folder).map_err(failed)?;
-        if let Err(error) = fs::set_permissions(folder, Permissions::from_mode(0o700)) {
-            tracing::warn!(%error, folder = %folder.display(), "other users of this host may be able to read objects");
+    /// If another process has the disk open, or it cannot be read.
+    pub fn open(dir: &Path, options: &Options) -> Result<Self, OpenError> {
+        let io_error = |source| OpenError::Io { path: dir.to_owned(), source };
+        fs::create_dir_all(dir).map_err(io_error)?;
+        if let Err(error) = fs::set_permissions(dir, Permissions::from_mode(0o700)) {
+            tracing::warn!(%error, folder = %dir.display(), "other users of this host may be able to read objects");
         }
-        let claim = opening::claim(folder)?;
-        let id = opening::own_id(folder).map_err(failed)?;
-        let mut index = opening::read(folder)?;
-        let unfinished = opening::unfinished(&index).map_err(failed)?;
-        unfinished.iter().for_each(|id| index.delete(*id));
+        let lock = opening::lock_dir(dir)?;
+        let id = opening::load_or_create_id(dir).map_err(io_error)?;
+        let mut index = opening::load_index(dir)?;
+        let torn_blocks = opening::find_torn_blocks(&index).map_err(io_error)?;
+        torn_blocks.iter().for_each(|id| index.delete(*id));
         let index = Arc::new(RwLock::new(index));
-        let (queue, waiting) = mpsc::channel(QUEUE_MAX);
+        let (queue, receiver) = mpsc::channel(QUEUE_MAX);
         let failure = Arc::default();
-        let extent_room = u32::try_from(options.extent_bytes / ALIGN).unwrap_or(u32::MAX);
+        let extent_pages_max = u32::try_from(options.extent_bytes / ALIGN).unwrap_or(u32::MAX);
         let writer = Writer {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             index: Arc::clone(&index),
-            extent_room,
+            extent_pages_max,
             free_bytes_min: options.free_bytes_min,
-            open: None,
-            gathered: WriteBatch::new(),
+            active: None,
+            batch: WriteBatch::new(),
             deleted: HashSet::new(),
             written: HashSet::new(),
-            unfinished,
-            failed: Arc::clone(&failure),
+            torn_blocks,
+            failure: Arc::clone(&failure),
         };
-        let thread = thread::Builder::new().name("extents".to_owned()).spawn(|| writer.run(waiting));
+        let thread = thread::Builder::new().name("extents".to_owned()).spawn(|| writer.run(receiver));
         Ok(Self(Arc::new(Inner {
-            folder: folder.to_owned(),
+            dir: dir.to_owned(),
             id,
             index,
-            extent_room,
+            extent_pages_max,
             free_bytes_min: options.free_bytes_min,
-            stuck: Mutex::default(),
-            failed: failure,
-            room: Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize)),
+            failed_compactions: Mutex::default(),
+            failure,
+            queue_capacity: Arc::new(Semaphore::new(QUEUE_KIB_MAX as usize)),
             queue: Some(queue),
-            thread: Some(thread.map_err(failed)?),
-            _claim: claim,
+            thread: Some(thread.map_err(io_error)?),
+            _lock: lock,
         })))
     }
 
-    /// Which disk this is: it keeps its id for as long as its folder is there.
+    /// The disk's ID, which is stable for the lifetime of its directory.
     pub fn id(&self) -> DiskId {
         self.0.id
     }
 
-    /// Writes a block, which is new. On return it is on the disk.
+    /// Writes a new block durably.
     ///
     /// # Errors
-    /// When the disk is full or broken, or the block too large. The block is there only after [`WriteError::Failed`], and
-    /// perhaps.
+    /// If the disk is full or has failed, or the block is empty or too large. Only after
+    /// [`WriteError::Failed`] may the block have been written.
     pub async fn write(&self, id: BlockId, data: Bytes) -> Result<(), WriteError> {
         if data.is_empty() || data.len() > BLOCK_BYTES_MAX {
             return Err(WriteError::Size { bytes: data.len() });
         }
         let header = Header::new(Kind::Block, id, &data);
-        self.ask(Job::Write { header, data }).await
+        self.submit(Job::Write { header, data }).await
     }
 
-    /// Deletes blocks. On return that is on the disk. What is not there is no error.
+    /// Deletes blocks durably. Missing blocks are ignored.
     ///
     /// # Errors
-    /// When the disk is full or broken.
+    /// If the disk is full or has failed.
     pub async fn delete(&self, ids: Vec<BlockId>) -> Result<(), WriteError> {
         let ids: Vec<_> = {
             let index = self.index();
-            ids.into_iter().filter(|id| index.place(*id).is_some()).collect()
+            ids.into_iter().filter(|id| index.location(*id).is_some()).collect()
         };
-        if ids.is_empty() { Ok(()) } else { self.ask(Job::Delete { ids }).await }
+        if ids.is_empty() { Ok(()) } else { self.submit(Job::Delete { ids }).await }
     }
 
-    /// Why nothing is written to the disk any more; `None`: all is well. That stays so until it is opened again.
+    /// The error that made the disk read-only, if any. It persists until the disk is reopened.
     pub fn failure(&self) -> Option<Arc<io::Error>> {
-        self.0.failed.get().cloned()
+        self.0.failure.get().cloned()
     }
 
-    /// Forgets blocks until the disk is opened again. For one that has failed, and cannot note that they are deleted.
+    /// Removes blocks from the in-memory index only, for a failed disk that cannot record deletions. They
+    /// reappear when the disk is reopened.
     pub fn forget(&self, ids: &[BlockId]) {
         let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
         ids.iter().for_each(|id| index.delete(*id));
     }
 
-    async fn ask(&self, job: Job) -> Result<(), WriteError> {
+    async fn submit(&self, job: Job) -> Result<(), WriteError> {
         let bytes = match &job {
             Job::Write { data, .. } | Job::Move { data, .. } => data.len(),
             _ => 0,
         };
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(QUEUE_KIB_MAX).min(QUEUE_KIB_MAX);
-        let room = Arc::clone(&self.0.room).acquire_many_owned(kib).await;
-        let room = room.map_err(|_closed| WriteError::Closed)?;
-        let (answer, outcome) = oneshot::channel();
+        let permit = Arc::clone(&self.0.queue_capacity).acquire_many_owned(kib).await;
+        let permit = permit.map_err(|_closed| WriteError::Closed)?;
+        let (reply, outcome) = oneshot::channel();
         let queue = self.0.queue.as_ref().ok_or(WriteError::Closed)?;
-        let sent = queue.send(Pending { job, answer, _room: room }).await;
-        sent.map_err(|_refused| WriteError::Closed)?;
+        let send_result = queue.send(QueuedJob { job, reply, _permit: permit }).await;
+        send_result.map_err(|_unsent| WriteError::Closed)?;
         outcome.await.unwrap_or(Err(WriteError::Closed))
     }
 
-    /// Whether a block is here.
+    /// Whether the disk stores a block.
     pub fn has(&self, id: BlockId) -> bool {
-        self.index().place(id).is_some()
+        self.index().location(id).is_some()
     }
 
-    /// The next blocks behind one, in order; none: there are no more.
-    pub fn blocks(&self, behind: Option<BlockId>, limit: usize) -> Vec<BlockId> {
-        self.index().behind(behind).take(limit).collect()
+    /// Lists up to `limit` blocks after `after`, in ID order. An empty result marks the end.
+    pub fn blocks(&self, after: Option<BlockId>, limit: usize) -> Vec<BlockId> {
+        self.index().blocks_after(after).take(limit).collect()
     }
 
-    /// All blocks of a piece of data that are here.
+    /// Lists this disk's blocks of `data`.
     pub fn blocks_of(&self, data: DataId) -> Vec<BlockId> {
         self.index().blocks_of(data).collect()
     }
 
-    /// What the disk holds.
+    /// Returns the disk's space usage.
     ///
     /// # Errors
-    /// When the file system does not say how much is free.
+    /// If the file system's free space cannot be queried.
     pub fn usage(&self) -> io::Result<Usage> {
-        let (free_bytes, size_bytes) = (free_bytes(&self.0.folder)?, size_bytes(&self.0.folder)?);
-        let is_full = !has_room(free_bytes, self.0.free_bytes_min, RESERVE);
-        let margin = (size_bytes / SHORT_SHARE).min(SHORT_BYTES_MAX);
-        let is_short = !has_room(free_bytes.saturating_sub(margin), self.0.free_bytes_min, RESERVE);
+        let free_bytes = free_bytes(&self.0.dir)?;
+        let size_bytes = size_bytes(&self.0.dir)?;
+        let is_full = !has_space(free_bytes, self.0.free_bytes_min, PREALLOCATE_PAGES);
+        let margin = (size_bytes / LOW_SPACE_DIVISOR).min(LOW_SPACE_BYTES_MAX);
+        let is_short =
+            !has_space(free_bytes.saturating_sub(margin), self.0.free_bytes_min, PREALLOCATE_PAGES);
         let index = self.index();
         let (bytes, live_bytes) = index.bytes();
-        Ok(Usage { blocks: index.blocks(), bytes, live_bytes, free_bytes, size_bytes, is_full, is_short })
+        Ok(Usage {
+            blocks: index.block_count(),
+            bytes,
+            live_bytes,
+            free_bytes,
+            size_bytes,
+            is_full,
+            is_short,
+        })
     }
 
-    /// Bytes of the blocks, by the top four bits of their index.
+    /// Live bytes per block class, which is the top four bits of the block index.
     pub fn class_bytes(&self) -> [u64; 16] {
         self.index().class_bytes
     }
 
-    /// Files with content that is not recognized. Every intact block of them is served, and only an operator removes them.
+    /// Files with unrecognized content. Their intact blocks are still served, and only an operator removes
+    /// them.
     pub fn damaged_files(&self) -> Vec<PathBuf> {
         let mut files = self.index().damaged_files.clone();
         files.retain(|file| file.exists());
         files
     }
 
-    /// Where the disk is.
+    /// The disk's directory.
     pub fn folder(&self) -> &Path {
-        &self.0.folder
+        &self.0.dir
     }
 
     fn index(&self) -> RwLockReadGuard<'_, Index> {
@@ -259,6 +270,6 @@ impl Disk {
     }
 }
 
-fn bytes(header: &Header) -> u32 {
+fn body_bytes(header: &Header) -> u32 {
     u32::try_from(header.bytes).unwrap_or(u32::MAX)
 }

@@ -4,49 +4,50 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use crate::BlockId;
 
-/// A folder cannot be used as a disk.
+/// An error while opening a disk.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// It cannot be read or written.
+    /// A file or the directory cannot be read or written.
     #[error("{}", path.display())]
     Io {
-        /// What.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Another process has it open.
+    /// Another process has the disk open.
     #[error("{}: in use by another process", path.display())]
     InUse {
-        /// The folder.
+        /// The disk's directory.
         path: PathBuf,
     },
-    /// Another version has written it. It stays as it is.
+    /// An extent has an unsupported format version. It is left unchanged.
     #[error("{}: has format {found}, but this release supports {known}; use the version that wrote it", path.display())]
     Format {
         /// The extent.
         path: PathBuf,
-        /// Its format.
+        /// The extent's format version.
         found: u32,
-        /// The one that is known.
+        /// The supported format version.
         known: u32,
     },
 }
 
-/// Why a block was not written or deleted.
+/// An error while writing or deleting blocks.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum WriteError {
     /// The disk is full, or about to be. Nothing was written.
     #[error("no space on the disk")]
     NoSpace,
-    /// The block is larger than a block can be. Nothing was written.
+    /// The block is empty or too large. Nothing was written.
     #[error("a block of {bytes} bytes; expected 1 to {}", crate::BLOCK_BYTES_MAX)]
     Size {
-        /// Its size.
+        /// The block's size.
         bytes: usize,
     },
-    /// A write or sync has failed, now or before. It may be on the disk. Nothing is written until the process starts again.
+    /// This or an earlier write or sync failed, so the outcome is unknown. The disk is read-only until the
+    /// process restarts.
     #[error("the disk cannot be written any more")]
     Failed(#[source] Arc<io::Error>),
     /// The disk was closed.
@@ -54,40 +55,40 @@ pub enum WriteError {
     Closed,
 }
 
-/// Why a block was not read.
+/// An error while reading a block.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// It is not here.
+    /// The block is not on this disk.
     #[error("block {0} is not on this disk")]
     Missing(BlockId),
-    /// What is on the disk is not what was written.
+    /// The block fails its checksum or has a bad sector.
     #[error("block {id} is damaged at byte {at}")]
     Damaged {
-        /// Which block.
+        /// The damaged block.
         id: BlockId,
-        /// Of the block; the first byte of the part that is wrong.
+        /// The offset of the first damaged chunk in the block.
         at: usize,
     },
-    /// The disk did not answer.
+    /// Any other I/O error.
     #[error("block {id} cannot be read")]
     Io {
-        /// Which block.
+        /// The requested block.
         id: BlockId,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
 }
 
 impl ReadError {
-    /// A place that the disk itself cannot read is damaged like one that has rotted: there may be a better block elsewhere.
-    pub(crate) fn of(id: BlockId, source: io::Error) -> Self {
-        if is_bad_place(&source) { Self::Damaged { id, at: 0 } } else { Self::Io { id, source } }
+    /// Treats a bad sector like bit rot, because another disk may have an intact copy.
+    pub(crate) fn from_io(id: BlockId, source: io::Error) -> Self {
+        if is_bad_sector(&source) { Self::Damaged { id, at: 0 } } else { Self::Io { id, source } }
     }
 }
 
-/// Whether the disk could not read a place. Others may be as they should.
-pub(crate) fn is_bad_place(error: &io::Error) -> bool {
+/// Whether the error is `EIO`, which may affect only some sectors.
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
     error.raw_os_error() == Some(nix::errno::Errno::EIO as i32)
 }
 
@@ -99,9 +100,9 @@ mod tests {
     use crate::DataId;
 
     #[test]
-    fn block_in_a_bad_place_of_the_disk_is_damaged() {
+    fn bad_sector_is_reported_as_damage() {
         let id = BlockId { data: DataId([1; 16]), index: 0 };
-        assert!(matches!(ReadError::of(id, Errno::EIO.into()), ReadError::Damaged { .. }));
-        assert!(matches!(ReadError::of(id, Errno::EMFILE.into()), ReadError::Io { .. }));
+        assert!(matches!(ReadError::from_io(id, Errno::EIO.into()), ReadError::Damaged { .. }));
+        assert!(matches!(ReadError::from_io(id, Errno::EMFILE.into()), ReadError::Io { .. }));
     }
 }

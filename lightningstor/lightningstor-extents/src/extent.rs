@@ -1,7 +1,7 @@
-//! One file of records.
+//! An extent: one file of records.
 //!
-//! Its first 4 KiB say which extent it is, and have the nonce that each of its records repeats. Places that the disk cannot read are
-//! passed over like damaged ones.
+//! The first 4 KiB page holds the extent number and the nonce that every record repeats. Unreadable sectors
+//! are skipped like damaged records.
 
 use std::{
     collections::HashMap,
@@ -20,269 +20,283 @@ use rustix::io::{ReadWriteFlags, preadv2};
 
 use crate::{
     BlockId, OpenError, ReadError,
-    buffers::BUFFERS,
-    error::is_bad_place,
+    buffers::BUFFER_POOL,
+    error::is_bad_sector,
     output::Output,
     record::{
-        ALIGN, CHUNK_BYTES, HEAD_BYTES_MAX, HEADER_BYTES, Hash, Header, PAGE_BYTES, Spot, hash, head_bytes,
-        room,
+        ALIGN, CHUNK_BYTES, HEAD_BYTES_MAX, HEADER_BYTES, Hash, Header, PAGE_BYTES, RecordPosition, hash,
+        head_bytes, record_pages,
     },
 };
 
 const MAGIC: [u8; 4] = *b"LSEX";
-/// The form of what is in an extent.
+/// The on-disk format version.
 const FORMAT: u32 = 2;
-const HEAD_BYTES: usize = 24;
-/// A disk writes no less at a time.
+const FILE_HEADER_BYTES: usize = 24;
+/// The smallest unit that a disk writes.
 const SECTOR_BYTES: usize = 512;
-/// What is looked through at a time for the next record behind a damaged one.
+/// The read size when scanning for the next record after a damaged one.
 const WINDOW_BYTES: usize = 1 << 20;
-/// So long an extent stays after a record in it could not be read. By then there is another copy of what it had, if that is possible;
-/// and some places can be read again after a restart.
-const KEPT: Duration = Duration::from_secs(24 * 3_600);
+/// How long to keep an extent after a record was unreadable. This leaves time to repair its blocks, and some
+/// sectors become readable again after a restart.
+const UNREADABLE_RETENTION: Duration = Duration::from_secs(24 * 3_600);
 
-/// An extent. Clones are of the same file.
+/// A cloneable handle to an extent file.
 #[derive(Debug, Clone)]
 pub(crate) struct Extent {
     pub(crate) number: u32,
     pub(crate) nonce: u64,
     file: Arc<File>,
-    /// Since when it is known that there may be a record which the disk cannot read.
-    hidden: Arc<OnceLock<Instant>>,
-    /// Whether records are read from the disk if the page cache does not have them.
-    waits: bool,
+    /// When a possible record header was first found to be unreadable.
+    unreadable_since: Arc<OnceLock<Instant>>,
+    /// If false, reads fail on a page cache miss.
+    is_blocking: bool,
 }
 
-/// Where an extent's file is.
-pub(crate) fn path(folder: &Path, number: u32) -> PathBuf {
-    folder.join(format!("{number:08x}.extent"))
+/// Returns the path of an extent's file.
+pub(crate) fn path(dir: &Path, number: u32) -> PathBuf {
+    dir.join(format!("{number:08x}.extent"))
 }
 
-/// Whether a file has nothing but zeros from a place on, in units of 4 KiB. What cannot be read may be anything.
-pub(crate) fn is_blank_from(path: &Path, at: u32) -> io::Result<bool> {
-    let (file, mut from) = (File::open(path)?, u64::from(at) * ALIGN);
-    let (mut window, zeros) = (vec![0; WINDOW_BYTES], vec![0; WINDOW_BYTES]);
+/// Whether a file contains only zeros from `page` onwards. Unreadable sectors count as non-zero.
+pub(crate) fn is_zeroed_from(path: &Path, page: u32) -> io::Result<bool> {
+    let file = File::open(path)?;
+    let mut offset = u64::from(page) * ALIGN;
+    let mut window = vec![0; WINDOW_BYTES];
+    let zeros = vec![0; WINDOW_BYTES];
     loop {
-        match file.read_at(&mut window, from) {
+        match file.read_at(&mut window, offset) {
             Ok(0) => return Ok(true),
-            Ok(read) if window[..read] == zeros[..read] => from += read as u64,
-            Err(error) if !is_bad_place(&error) => return Err(error),
+            Ok(read) if window[..read] == zeros[..read] => offset += read as u64,
+            Err(error) if !is_bad_sector(&error) => return Err(error),
             _ => return Ok(false),
         }
     }
 }
 
-/// Which extent a file is, by its name.
-pub(crate) fn number_of(path: &Path) -> Option<u32> {
+pub(crate) fn number_from_path(path: &Path) -> Option<u32> {
     let name = path.file_name()?.to_str()?.strip_suffix(".extent")?;
     u32::from_str_radix(name, 16).ok().filter(|_| name.len() == 8)
 }
 
 impl Extent {
     fn new(number: u32, nonce: u64, file: File) -> Self {
-        // Otherwise the file system notes when a file was read first after each write, and a read may wait for its journal.
+        // Otherwise the first read after each write updates the access time, and may block on the file system
+        // journal.
         if let Err(error) = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NOATIME)) {
             tracing::debug!(%error, extent = number, "could not disable access times for the extent");
         }
-        Self { number, nonce, file: Arc::new(file), hidden: Arc::default(), waits: true }
+        Self { number, nonce, file: Arc::new(file), unreadable_since: Arc::default(), is_blocking: true }
     }
 
-    /// Begins an extent. It is there for good once the folder is synced.
-    pub(crate) fn create(folder: &Path, number: u32) -> io::Result<Self> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path(folder, number))?;
+    /// Creates an extent file, which is durable once the directory is synced.
+    pub(crate) fn create(dir: &Path, number: u32) -> io::Result<Self> {
+        let file =
+            OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path(dir, number))?;
         let nonce = rand::random();
-        file.write_all_at(&head(number, nonce), 0)?;
+        file.write_all_at(&encode_file_header(number, nonce), 0)?;
         Ok(Self::new(number, nonce, file))
     }
 
-    /// Opens an extent. Where its beginning is damaged, its records tell what is needed of it. `None`: none of them is whole.
-    pub(crate) fn open(folder: &Path, number: u32) -> Result<Option<Self>, OpenError> {
-        let path = path(folder, number);
-        let failed = |source| OpenError::Io { path: path.clone(), source };
-        let file = OpenOptions::new().read(true).write(true).open(&path).map_err(failed)?;
+    /// Opens an extent. If the file header is damaged, the nonce is recovered from the records. Returns
+    /// `None` if no record is intact either.
+    pub(crate) fn open(dir: &Path, number: u32) -> Result<Option<Self>, OpenError> {
+        let path = path(dir, number);
+        let io_error = |source| OpenError::Io { path: path.clone(), source };
+        let file = OpenOptions::new().read(true).write(true).open(&path).map_err(io_error)?;
         let mut extent = Self::new(number, 0, file);
-        let mut found = [0; HEAD_BYTES];
-        match extent.fill(&mut found, 0) {
+        let mut file_header = [0; FILE_HEADER_BYTES];
+        match extent.read_full(&mut file_header, 0) {
             Ok(true) => {}
             Ok(false) => return Ok(None),
-            Err(error) if is_bad_place(&error) => found = [0; HEAD_BYTES],
-            Err(error) => return Err(failed(error)),
+            Err(error) if is_bad_sector(&error) => file_header = [0; FILE_HEADER_BYTES],
+            Err(error) => return Err(io_error(error)),
         }
-        let number_at =
-            |at: usize| u32::from_be_bytes([found[at], found[at + 1], found[at + 2], found[at + 3]]);
+        let u32_at = |offset: usize| {
+            u32::from_be_bytes([
+                file_header[offset],
+                file_header[offset + 1],
+                file_header[offset + 2],
+                file_header[offset + 3],
+            ])
+        };
         let mut nonce = [0; 8];
-        nonce.copy_from_slice(&found[12..20]);
+        nonce.copy_from_slice(&file_header[12..20]);
         extent.nonce = u64::from_be_bytes(nonce);
-        if found == head(number, extent.nonce) {
+        if file_header == encode_file_header(number, extent.nonce) {
             return Ok(Some(extent));
         }
-        let is_sound = number_at(20) == crc32fast::hash(&found[..20]);
-        if !is_sound && let Some(extent) = extent.by_records().map_err(failed)? {
+        let is_intact = u32_at(20) == crc32fast::hash(&file_header[..20]);
+        if !is_intact && let Some(extent) = extent.recover_nonce().map_err(io_error)? {
             tracing::warn!(extent = number, "the beginning of an extent is damaged; its records are not");
             return Ok(Some(extent));
         }
-        if is_sound && found.starts_with(&MAGIC) && number_at(4) != FORMAT {
-            return Err(OpenError::Format { path, found: number_at(4), known: FORMAT });
+        if is_intact && file_header.starts_with(&MAGIC) && u32_at(4) != FORMAT {
+            return Err(OpenError::Format { path, found: u32_at(4), known: FORMAT });
         }
         Ok(None)
     }
 
-    /// The same extent for those who cannot wait: a record is read only if the page cache has all that is needed of it.
-    pub(crate) fn without_waiting(self) -> Self {
-        Self { waits: false, ..self }
+    /// Returns a handle that reads only from the page cache.
+    pub(crate) fn nonblocking(self) -> Self {
+        Self { is_blocking: false, ..self }
     }
 
-    /// The same extent with the nonce of its records. Stored data may look like records too, but these lie inside the real ones, so the
-    /// nonce wins whose intact records cover most of the file.
-    fn by_records(&self) -> io::Result<Option<Self>> {
-        let (mut covered, mut at, last) = (HashMap::<u64, u32>::new(), 1, self.pages()?);
-        while at < last {
+    /// Recovers the nonce from the records. User data may look like records, but it is nested in real ones,
+    /// so choose the nonce whose intact records cover the most pages.
+    fn recover_nonce(&self) -> io::Result<Option<Self>> {
+        let mut pages_by_nonce = HashMap::<u64, u32>::new();
+        let mut page = 1;
+        let page_count = self.pages()?;
+        while page < page_count {
             let mut head = [0; HEADER_BYTES];
-            self.fill_if_good(&mut head, u64::from(at) * ALIGN)?;
+            self.read_full_if_readable(&mut head, u64::from(page) * ALIGN)?;
             let candidate = Self { nonce: Header::nonce(&head), ..self.clone() };
-            let pages = match candidate.header(at)? {
-                // No data lies in front of the first record.
-                Some(_) if at == 1 => return Ok(Some(candidate)),
-                Some(header) if candidate.read(header.id, at, 0..header.bytes).is_ok() => room(header.bytes),
+            let pages = match candidate.header(page)? {
+                // The first record cannot be nested in user data.
+                Some(_) if page == 1 => return Ok(Some(candidate)),
+                Some(header) if candidate.read(header.id, page, 0..header.bytes).is_ok() => {
+                    record_pages(header.bytes)
+                }
                 _ => 0,
             };
             if pages > 0 {
-                *covered.entry(candidate.nonce).or_default() += pages;
+                *pages_by_nonce.entry(candidate.nonce).or_default() += pages;
             }
-            at = at.saturating_add(pages.max(1));
+            page = page.saturating_add(pages.max(1));
         }
-        Ok(covered
-            .into_iter()
-            .max_by_key(|(_, pages)| *pages)
-            .map(|(nonce, _)| Self { nonce, ..self.clone() }))
+        let best = pages_by_nonce.into_iter().max_by_key(|(_, pages)| *pages);
+        Ok(best.map(|(nonce, _)| Self { nonce, ..self.clone() }))
     }
 
-    /// Shows each record and where it stands, in order. What is damaged is passed over; returns where the last one ends,
-    /// and how many gaps there were.
+    /// Calls `visitor` with each record's page and header, in order, skipping damage. Returns the end of the
+    /// last record and the number of gaps.
     pub(crate) fn visit(
         &self,
-        mut look: impl FnMut(u32, &Header) -> io::Result<()>,
+        mut visitor: impl FnMut(u32, &Header) -> io::Result<()>,
     ) -> io::Result<(u32, usize)> {
-        let last = self.pages()?;
-        let (mut at, mut end, mut gaps) = (1, 1, 0);
-        while at < last {
-            match self.header(at)? {
+        let page_count = self.pages()?;
+        let mut page = 1;
+        let mut end = 1;
+        let mut gaps = 0;
+        while page < page_count {
+            match self.header(page)? {
                 Some(header) => {
-                    gaps += usize::from(at != end);
-                    look(at, &header)?;
-                    at = at.saturating_add(room(header.bytes));
-                    end = at;
+                    gaps += usize::from(page != end);
+                    visitor(page, &header)?;
+                    page = page.saturating_add(record_pages(header.bytes));
+                    end = page;
                 }
-                None => at = self.next_record(at + 1, last)?,
+                None => page = self.next_record(page + 1, page_count)?,
             }
         }
         Ok((end, gaps))
     }
 
-    /// The next place from `at` on where a record may be.
-    fn next_record(&self, at: u32, last: u32) -> io::Result<u32> {
+    /// Returns the first page at or after `page` that may start a record.
+    fn next_record(&self, page: u32, page_count: u32) -> io::Result<u32> {
         let mut window = vec![0; WINDOW_BYTES];
-        let mut start = at;
-        while start < last {
+        let mut start = page;
+        while start < page_count {
             let read = self.read_window(&mut window, u64::from(start) * ALIGN)?;
-            for (place, bytes) in (start..).zip(window[..read].chunks(PAGE_BYTES)) {
+            for (candidate, bytes) in (start..).zip(window[..read].chunks(PAGE_BYTES)) {
                 let head = bytes.first_chunk::<HEADER_BYTES>();
-                if head.is_some_and(|head| Header::promises(head, self.spot(place)).is_some()) {
-                    return Ok(place);
+                if head.is_some_and(|head| Header::peek_body_bytes(head, self.position(candidate)).is_some())
+                {
+                    return Ok(candidate);
                 }
             }
-            let passed = u32::try_from(read.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX);
-            start = start.saturating_add(passed.max(1));
+            let pages_read = u32::try_from(read.div_ceil(PAGE_BYTES)).unwrap_or(u32::MAX);
+            start = start.saturating_add(pages_read.max(1));
         }
-        Ok(last)
+        Ok(page_count)
     }
 
-    /// Reads what there is from a place on. What the disk cannot read is blank.
-    fn read_window(&self, window: &mut [u8], from: u64) -> io::Result<usize> {
-        match self.read_some(window, from) {
-            Err(error) if is_bad_place(&error) => {}
+    /// Reads as much as possible into `window`. Unreadable pages are filled with zeros.
+    fn read_window(&self, window: &mut [u8], offset: u64) -> io::Result<usize> {
+        match self.read_some(window, offset) {
+            Err(error) if is_bad_sector(&error) => {}
             read => return read,
         }
-        for (number, page) in (0..).zip(window.chunks_mut(PAGE_BYTES)) {
-            if !self.fill_if_good(page, from + number * ALIGN)? {
-                page.fill(0);
+        for (number, page_data) in (0..).zip(window.chunks_mut(PAGE_BYTES)) {
+            if !self.read_full_if_readable(page_data, offset + number * ALIGN)? {
+                page_data.fill(0);
             }
         }
         Ok(window.len())
     }
 
-    /// Whether the extent has to stay for now, because of records that could not be read.
-    pub(crate) fn is_kept(&self) -> bool {
-        self.hidden.get().is_some_and(|since| since.elapsed() < KEPT)
+    /// Whether the extent must be kept for now because it has unreadable records.
+    pub(crate) fn is_retained(&self) -> bool {
+        self.unreadable_since.get().is_some_and(|since| since.elapsed() < UNREADABLE_RETENTION)
     }
 
-    fn spot(&self, at: u32) -> Spot {
-        Spot { nonce: self.nonce, at }
+    fn position(&self, page: u32) -> RecordPosition {
+        RecordPosition { nonce: self.nonce, page }
     }
 
-    /// The record at a place, without its body; `None`: there is none, or it is damaged.
-    pub(crate) fn header(&self, at: u32) -> io::Result<Option<Header>> {
-        // How many hashes there are is not known before. The file has room for all: it ends with a whole page.
+    /// Reads the record header at `page`. Returns `None` if it is absent or damaged.
+    pub(crate) fn header(&self, page: u32) -> io::Result<Option<Header>> {
+        // The number of checksums is not known yet, so read the maximum. That fits, because the file ends on
+        // a page boundary.
         let mut head = [0; HEAD_BYTES_MAX];
-        let is_there = self.fill_if_good(&mut head, u64::from(at) * ALIGN)?;
-        Ok(Header::decode(&head, self.spot(at)).filter(|_| is_there))
+        let was_read = self.read_full_if_readable(&mut head, u64::from(page) * ALIGN)?;
+        Ok(Header::decode(&head, self.position(page)).filter(|_| was_read))
     }
 
-    /// Reads as many bytes; whether there were so many.
-    fn fill(&self, into: &mut [u8], from: u64) -> io::Result<bool> {
+    /// Fills `buf`. Returns false if the file ends first.
+    fn read_full(&self, buf: &mut [u8], offset: u64) -> io::Result<bool> {
         #[cfg(test)]
-        tests::pass_sectors(from, into.len())?;
-        let read =
-            if self.waits { self.file.read_exact_at(into, from) } else { self.read_cached(into, from) };
+        tests::inject_bad_sector(offset, buf.len())?;
+        let read = if self.is_blocking {
+            self.file.read_exact_at(buf, offset)
+        } else {
+            self.read_cached(buf, offset)
+        };
         match read {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(false),
             read => read.map(|()| true),
         }
     }
 
-    /// The same for bytes that may be a record's head: if the disk cannot read them, they are not there.
-    fn fill_if_good(&self, into: &mut [u8], from: u64) -> io::Result<bool> {
-        match self.fill(into, from) {
-            Err(error) if is_bad_place(&error) => {
-                self.hidden.get_or_init(Instant::now);
+    /// Like `read_full`, for a possible record header. A bad sector is recorded and returns false.
+    fn read_full_if_readable(&self, buf: &mut [u8], offset: u64) -> io::Result<bool> {
+        match self.read_full(buf, offset) {
+            Err(error) if is_bad_sector(&error) => {
+                self.unreadable_since.get_or_init(Instant::now);
                 Ok(false)
             }
-            filled => filled,
+            result => result,
         }
     }
 
-    /// Reads as many bytes, if the page cache has them all. Some file systems do not tell, as if it had none.
-    fn read_cached(&self, into: &mut [u8], from: u64) -> io::Result<()> {
-        let bytes = into.len();
-        let read = preadv2(&*self.file, &mut [IoSliceMut::new(into)], from, ReadWriteFlags::NOWAIT);
-        // Whatever else is wrong, those who wait for the disk find out.
+    /// Fills `buf` from the page cache. File systems without `RWF_NOWAIT` always report a miss.
+    fn read_cached(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        let bytes = buf.len();
+        let read = preadv2(&*self.file, &mut [IoSliceMut::new(buf)], offset, ReadWriteFlags::NOWAIT);
+        // The blocking read that follows reports any real error.
         if read == Ok(bytes) { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 
-    /// Reads as many bytes as there are, and at least one, unless the file ends there.
-    fn read_some(&self, into: &mut [u8], from: u64) -> io::Result<usize> {
+    /// Reads at least one byte, except at the end of the file.
+    fn read_some(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         #[cfg(test)]
-        tests::pass_sectors(from, into.len())?;
-        self.file.read_at(into, from)
+        tests::inject_bad_sector(offset, buf.len())?;
+        self.file.read_at(buf, offset)
     }
 
-    /// Reads a part of the body of the record at a place, and checks all that it reads.
-    pub(crate) fn read(&self, id: BlockId, at: u32, range: Range<usize>) -> Result<Bytes, ReadError> {
-        let failed = |source| ReadError::of(id, source);
-        let header = self.header(at).map_err(failed)?;
+    /// Reads a range of the body of the record at `page`, and verifies its checksums.
+    pub(crate) fn read(&self, id: BlockId, page: u32, range: Range<usize>) -> Result<Bytes, ReadError> {
+        let io_error = |source| ReadError::from_io(id, source);
+        let header = self.header(page).map_err(io_error)?;
         let header = header.filter(|header| header.id == id).ok_or(ReadError::Damaged { id, at: 0 })?;
         let range = range.start.min(header.bytes)..range.end.min(header.bytes);
         let first = range.start / CHUNK_BYTES;
         let start = first * CHUNK_BYTES;
         let end = range.end.next_multiple_of(CHUNK_BYTES).min(header.bytes);
-        let mut chunks = BUFFERS.take(end.saturating_sub(start));
-        let body = u64::from(at) * ALIGN + head_bytes(header.bytes) as u64;
-        if !self.fill(chunks.as_mut(), body + start as u64).map_err(failed)? {
+        let mut chunks = BUFFER_POOL.take(end.saturating_sub(start));
+        let body = u64::from(page) * ALIGN + head_bytes(header.bytes) as u64;
+        if !self.read_full(chunks.as_mut(), body + start as u64).map_err(io_error)? {
             return Err(ReadError::Damaged { id, at: start });
         }
         match header.first_damaged(first, chunks.as_ref()) {
@@ -291,58 +305,64 @@ impl Extent {
         }
     }
 
-    /// Whether the writing of a record was cut off: a part of it is not as it should be, and there a page is still blank. What has
-    /// rotted is not.
-    pub(crate) fn is_unfinished(&self, at: u32, header: &Header) -> bool {
+    /// Whether a record was only partly written: a chunk fails its checksum and has a page of zeros, which
+    /// distinguishes it from bit rot.
+    pub(crate) fn is_torn(&self, page: u32, header: &Header) -> bool {
         let start = head_bytes(header.bytes);
         let mut record = vec![0; start + header.bytes];
-        if let Err(error) = self.file.read_exact_at(&mut record, u64::from(at) * ALIGN) {
+        if let Err(error) = self.file.read_exact_at(&mut record, u64::from(page) * ALIGN) {
             return error.kind() == io::ErrorKind::UnexpectedEof;
         }
         // The last bytes of a block may be zeros.
-        let is_blank = |page: &[u8]| page.len() >= SECTOR_BYTES && page.iter().all(|byte| *byte == 0);
-        let is_cut_off = |(number, wanted): (usize, &Hash)| {
-            let from = start + number * CHUNK_BYTES;
-            let to = record.len().min(from + CHUNK_BYTES);
-            hash(&record[from..to]) != *wanted
-                && record[from / PAGE_BYTES * PAGE_BYTES..to].chunks(PAGE_BYTES).any(is_blank)
+        let is_zeroed =
+            |page_data: &[u8]| page_data.len() >= SECTOR_BYTES && page_data.iter().all(|byte| *byte == 0);
+        let is_torn_chunk = |(number, expected): (usize, &Hash)| {
+            let chunk_start = start + number * CHUNK_BYTES;
+            let chunk_end = record.len().min(chunk_start + CHUNK_BYTES);
+            hash(&record[chunk_start..chunk_end]) != *expected
+                && record[chunk_start / PAGE_BYTES * PAGE_BYTES..chunk_end].chunks(PAGE_BYTES).any(is_zeroed)
         };
-        header.hashes.iter().enumerate().any(is_cut_off)
+        header.hashes.iter().enumerate().any(is_torn_chunk)
     }
 
-    /// What a record at a place begins with.
-    pub(crate) fn encode(&self, at: u32, header: &Header) -> Vec<u8> {
-        header.encode(self.spot(at))
+    /// Encodes the header of a record at `page`.
+    pub(crate) fn encode(&self, page: u32, header: &Header) -> Vec<u8> {
+        header.encode(self.position(page))
     }
 
-    /// The way to write records to the extent, whose file is in this folder.
-    pub(crate) fn output(&self, folder: &Path) -> Output {
-        Output::new(&path(folder, self.number), Arc::clone(&self.file))
+    /// Opens the extent for writing.
+    pub(crate) fn output(&self, dir: &Path) -> Output {
+        Output::new(&path(dir, self.number), Arc::clone(&self.file))
     }
 
-    /// Has the file system set room aside up to a place; whether it can.
-    pub(crate) fn reserve(&self, from: u32, to: u32) -> io::Result<bool> {
-        let offset = |at: u32| i64::try_from(u64::from(at) * ALIGN).unwrap_or(i64::MAX);
-        let reserved =
-            fallocate(&*self.file, FallocateFlags::empty(), offset(from), offset(to) - offset(from));
-        match reserved {
-            // Some file systems have no such thing, and find out when they write.
+    /// Preallocates a range of pages. Returns false if the file system does not support that.
+    pub(crate) fn reserve(&self, start_page: u32, end_page: u32) -> io::Result<bool> {
+        let offset = |page: u32| i64::try_from(u64::from(page) * ALIGN).unwrap_or(i64::MAX);
+        let result = fallocate(
+            &*self.file,
+            FallocateFlags::empty(),
+            offset(start_page),
+            offset(end_page) - offset(start_page),
+        );
+        match result {
+            // Without `fallocate`, a full disk is detected only on write.
             Err(nix::errno::Errno::EOPNOTSUPP) => Ok(false),
-            reserved => Ok(reserved.map(|()| true)?),
+            result => Ok(result.map(|()| true)?),
         }
     }
 
-    /// Frees the space of a dead record, but for its first page; whether the file system can do that.
-    pub(crate) fn punch(&self, at: u32, header: &Header) -> io::Result<bool> {
+    /// Deallocates a dead record, except for its first page. Returns false if the file system cannot punch
+    /// holes.
+    pub(crate) fn punch(&self, page: u32, header: &Header) -> io::Result<bool> {
         let bytes = |pages: u32| i64::try_from(u64::from(pages) * ALIGN).unwrap_or(i64::MAX);
         let mode = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-        let pages = room(header.bytes) - 1;
+        let pages = record_pages(header.bytes) - 1;
         if pages == 0 {
             return Ok(true);
         }
-        match fallocate(&*self.file, mode, bytes(at + 1), bytes(pages)) {
+        match fallocate(&*self.file, mode, bytes(page + 1), bytes(pages)) {
             Err(nix::errno::Errno::EOPNOTSUPP) => Ok(false),
-            punched => Ok(punched.map(|()| true)?),
+            result => Ok(result.map(|()| true)?),
         }
     }
 
@@ -351,9 +371,9 @@ impl Extent {
         Ok(u32::try_from(self.file.metadata()?.len().div_ceil(ALIGN)).unwrap_or(u32::MAX))
     }
 
-    /// Gives back what is behind a place.
-    pub(crate) fn cut(&self, at: u32) -> io::Result<()> {
-        self.file.set_len(u64::from(at) * ALIGN)
+    /// Truncates the file at `page`.
+    pub(crate) fn truncate(&self, page: u32) -> io::Result<()> {
+        self.file.set_len(u64::from(page) * ALIGN)
     }
 
     pub(crate) fn sync(&self) -> io::Result<()> {
@@ -361,14 +381,14 @@ impl Extent {
     }
 }
 
-fn head(number: u32, nonce: u64) -> [u8; HEAD_BYTES] {
-    let mut head = [0; HEAD_BYTES];
+fn encode_file_header(number: u32, nonce: u64) -> [u8; FILE_HEADER_BYTES] {
+    let mut head = [0; FILE_HEADER_BYTES];
     head[..4].copy_from_slice(&MAGIC);
     head[4..8].copy_from_slice(&FORMAT.to_be_bytes());
     head[8..12].copy_from_slice(&number.to_be_bytes());
     head[12..20].copy_from_slice(&nonce.to_be_bytes());
-    let sum = crc32fast::hash(&head[..20]);
-    head[20..].copy_from_slice(&sum.to_be_bytes());
+    let crc = crc32fast::hash(&head[..20]);
+    head[20..].copy_from_slice(&crc.to_be_bytes());
     head
 }
 

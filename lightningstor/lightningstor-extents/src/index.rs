@@ -11,38 +11,37 @@ use foldhash::fast::RandomState;
 use crate::{
     BlockId, DataId,
     extent::Extent,
-    record::{ALIGN, room},
+    record::{ALIGN, record_pages},
 };
 
-/// Where a block is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct BlockLocation {
     pub(crate) extent: u32,
-    /// In the extent, in units of 4 KiB.
-    pub(crate) at: u32,
+    /// The offset in the extent, in 4 KiB pages.
+    pub(crate) page: u32,
     pub(crate) bytes: u32,
 }
 
-impl Place {
-    fn room(&self) -> u32 {
-        room(usize::try_from(self.bytes).unwrap_or(usize::MAX))
+impl BlockLocation {
+    fn pages(&self) -> u32 {
+        record_pages(usize::try_from(self.bytes).unwrap_or(usize::MAX))
     }
 }
 
-/// An extent, and how it is filled, in units of 4 KiB.
+/// An extent and its space usage, in 4 KiB pages.
 #[derive(Debug)]
-pub(crate) struct Filled {
+pub(crate) struct ExtentState {
     pub(crate) extent: Extent,
-    /// Where its last record ends.
+    /// The end of the last record.
     pub(crate) end: u32,
-    /// What is needed of it: blocks, and the notes of which ones were deleted.
+    /// The pages of live blocks and tombstones.
     pub(crate) live: u32,
-    /// How much was dead when holes were last punched.
+    /// The number of dead pages when holes were last punched.
     pub(crate) punched: u32,
     pub(crate) is_summarized: bool,
 }
 
-impl Filled {
+impl ExtentState {
     pub(crate) fn empty(extent: Extent) -> Self {
         Self { extent, end: 1, live: 0, punched: 0, is_summarized: false }
     }
@@ -54,11 +53,12 @@ impl Filled {
 
 #[derive(Debug, Default)]
 pub(crate) struct Index {
-    /// In order, so that all that there is of a piece of data is found together.
-    blocks: BTreeMap<BlockId, Place>,
-    pub(crate) extents: BTreeMap<u32, Filled>,
-    /// Blocks that were deleted or moved, whose records still lie in so many places. A deletion counts for as long.
-    buried: HashMap<BlockId, u32, RandomState>,
+    /// Sorted, so that blocks with the same data ID are adjacent.
+    blocks: BTreeMap<BlockId, BlockLocation>,
+    pub(crate) extents: BTreeMap<u32, ExtentState>,
+    /// The number of obsolete records still on disk, per deleted or moved block. A tombstone must be kept
+    /// until they are gone.
+    dead_records: HashMap<BlockId, u32, RandomState>,
     /// Bytes of live blocks, by the top four bits of their index.
     pub(crate) class_bytes: [u64; 16],
     /// Files with content that is not recognized.
@@ -66,70 +66,67 @@ pub(crate) struct Index {
 }
 
 impl Index {
-    pub(crate) fn place(&self, id: BlockId) -> Option<Place> {
+    pub(crate) fn location(&self, id: BlockId) -> Option<BlockLocation> {
         self.blocks.get(&id).copied()
     }
 
-    /// The extent that a place is in.
-    pub(crate) fn extent(&self, place: Place) -> Option<Extent> {
-        self.extents.get(&place.extent).map(|filled| filled.extent.clone())
+    pub(crate) fn extent(&self, location: BlockLocation) -> Option<Extent> {
+        self.extents.get(&location.extent).map(|state| state.extent.clone())
     }
 
-    /// A block lies at this place now. If it has lain elsewhere before, that is dead.
-    pub(crate) fn put(&mut self, id: BlockId, place: Place) {
-        self.class_bytes[class(id)] += u64::from(place.bytes);
-        if let Some(before) = self.blocks.insert(id, place) {
-            self.bury(id, before);
+    /// Records a block's location. Its previous record, if any, becomes dead.
+    pub(crate) fn put(&mut self, id: BlockId, location: BlockLocation) {
+        self.class_bytes[class(id)] += u64::from(location.bytes);
+        if let Some(previous) = self.blocks.insert(id, location) {
+            self.mark_dead(id, previous);
         }
-        if let Some(filled) = self.extents.get_mut(&place.extent) {
-            filled.live += place.room();
+        if let Some(state) = self.extents.get_mut(&location.extent) {
+            state.live += location.pages();
         }
     }
 
-    /// There is a record of the block that cannot be used.
-    pub(crate) fn pass_over(&mut self, id: BlockId) {
-        *self.buried.entry(id).or_default() += 1;
+    pub(crate) fn add_dead_record(&mut self, id: BlockId) {
+        *self.dead_records.entry(id).or_default() += 1;
     }
 
-    /// The block is there no more.
     pub(crate) fn delete(&mut self, id: BlockId) {
-        if let Some(before) = self.blocks.remove(&id) {
-            self.bury(id, before);
+        if let Some(previous) = self.blocks.remove(&id) {
+            self.mark_dead(id, previous);
         }
     }
 
-    /// An extent says of so many blocks that they were deleted. The room of such a note counts as needed only as far as it
-    /// is filled, so that many small ones are put together.
-    pub(crate) fn note(&mut self, extent: u32, deleted: usize) {
-        let bytes = (deleted * BlockId::BYTES) as u64;
-        if let Some(filled) = self.extents.get_mut(&extent) {
-            filled.live += u32::try_from(bytes / ALIGN).unwrap_or(0);
+    /// Accounts for a tombstone record. Only its full pages count as live, so that compaction merges small
+    /// tombstone records.
+    pub(crate) fn add_tombstones(&mut self, extent: u32, count: usize) {
+        let bytes = (count * BlockId::BYTES) as u64;
+        if let Some(state) = self.extents.get_mut(&extent) {
+            state.live += u32::try_from(bytes / ALIGN).unwrap_or(0);
         }
     }
 
-    fn bury(&mut self, id: BlockId, place: Place) {
-        self.class_bytes[class(id)] -= u64::from(place.bytes);
-        self.pass_over(id);
-        if let Some(filled) = self.extents.get_mut(&place.extent) {
-            filled.live = filled.live.saturating_sub(place.room());
+    fn mark_dead(&mut self, id: BlockId, location: BlockLocation) {
+        self.class_bytes[class(id)] -= u64::from(location.bytes);
+        self.add_dead_record(id);
+        if let Some(state) = self.extents.get_mut(&location.extent) {
+            state.live = state.live.saturating_sub(location.pages());
         }
     }
 
-    /// Whether a record of a deleted block still lies somewhere, so that its deletion must not be forgotten.
-    pub(crate) fn is_buried(&self, id: BlockId) -> bool {
-        self.buried.contains_key(&id)
+    /// Whether an obsolete record of the block is still on disk, so that its tombstone must be kept.
+    pub(crate) fn has_dead_records(&self, id: BlockId) -> bool {
+        self.dead_records.contains_key(&id)
     }
 
-    /// An extent goes with the records of these blocks, all of which are dead.
+    /// Removes an extent. `dead` lists its block records, which are all obsolete.
     pub(crate) fn remove(&mut self, extent: u32, dead: &[BlockId]) {
-        if self.extents.remove(&extent).is_some_and(|filled| filled.live > 0) {
-            // There may be blocks whose records cannot be recognized any more.
-            for (id, place) in self.blocks.extract_if(.., |_, place| place.extent == extent) {
-                self.class_bytes[class(id)] -= u64::from(place.bytes);
+        if self.extents.remove(&extent).is_some_and(|state| state.live > 0) {
+            // Drop blocks whose records have become unrecognizable.
+            for (id, location) in self.blocks.extract_if(.., |_, location| location.extent == extent) {
+                self.class_bytes[class(id)] -= u64::from(location.bytes);
             }
         }
         for id in dead {
-            if let Entry::Occupied(mut count) = self.buried.entry(*id) {
+            if let Entry::Occupied(mut count) = self.dead_records.entry(*id) {
                 *count.get_mut() -= 1;
                 if *count.get() == 0 {
                     count.remove();
@@ -138,27 +135,27 @@ impl Index {
         }
     }
 
-    pub(crate) fn blocks(&self) -> usize {
+    pub(crate) fn block_count(&self) -> usize {
         self.blocks.len()
     }
 
-    /// Blocks behind one, in order.
-    pub(crate) fn behind(&self, block: Option<BlockId>) -> impl Iterator<Item = BlockId> {
+    /// Iterates over the blocks after `block`, in ID order.
+    pub(crate) fn blocks_after(&self, block: Option<BlockId>) -> impl Iterator<Item = BlockId> {
         let from = block.map_or(Unbounded, Excluded);
         self.blocks.range((from, Unbounded)).map(|(id, _)| *id)
     }
 
-    /// All blocks of a piece of data.
     pub(crate) fn blocks_of(&self, data: DataId) -> impl Iterator<Item = BlockId> {
         let block = |index| BlockId { data, index };
         self.blocks.range(block(0)..=block(u32::MAX)).map(|(id, _)| *id)
     }
 
-    /// Bytes of all extents, and of what lives in them.
+    /// Returns the total and the live size of all extents.
     pub(crate) fn bytes(&self) -> (u64, u64) {
-        let sum =
-            |of: fn(&Filled) -> u32| self.extents.values().map(|filled| u64::from(of(filled)) * ALIGN).sum();
-        (sum(|filled| filled.end), sum(|filled| filled.live))
+        let sum = |pages: fn(&ExtentState) -> u32| {
+            self.extents.values().map(|state| u64::from(pages(state)) * ALIGN).sum()
+        };
+        (sum(|state| state.end), sum(|state| state.live))
     }
 }
 

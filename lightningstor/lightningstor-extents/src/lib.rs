@@ -1,24 +1,25 @@
-//! Blocks of data on one disk.
+//! A block store on one disk.
 //!
-//! An id is that of one block for good, which stays as it is until it is deleted. Then it may be written again, because data moves
-//! from disk to disk and back. Blocks are appended to large files, the *extents*; what waits together is written together and
-//! synced once. The sync that runs is the window in which others gather; there is no timer.
+//! Blocks are immutable, and an ID always refers to the same content. A deleted block may be written again,
+//! because data can move to another disk and back. Blocks are appended to large files called *extents*.
+//! Writes use group commit without a timer: requests that arrive during one sync share the next write and
+//! sync.
 //!
-//! To change what is on the disk, start in `record`; what is in memory is `index`; the one thread that writes is `writer`,
-//! `gathered` is what it writes in one call, and `output` its way to the disk.
+//! `record` defines the on-disk format and `index` the in-memory state. `writer` is the single writer thread,
+//! `write_batch` assembles one write call, and `output` performs it.
 //!
 //! # Invariants
-//! - What was acknowledged is on the disk: [`Disk::write`] and [`Disk::delete`] return after the sync.
-//! - What is read is what was written: every 64 KiB have a hash, which is checked at each read.
-//! - Every record says in which extent and where in it it stands, so that data which looks like a record is none, and one
-//!   damaged record hides no other.
-//! - An extent is never written again once the process that began it has ended. What was being written then belongs to nobody.
-//! - Space comes back: once more than an eighth of what lives is dead, extents are [compacted](Disk::compact). A disk that is
-//!   short of space frees each dead block at once.
-//! - No file with unrecognized content is removed: it is [set aside](Disk::damaged_files).
-//!
-//! # What it refuses
-//! To write on after a sync that failed, because nobody knows what is on the disk then; and to fill the disk to the last byte.
+//! - Acknowledged changes are durable: [`Disk::write`] and [`Disk::delete`] return after the sync.
+//! - Every 64 KiB chunk has a checksum, which each read verifies.
+//! - Every record is bound to its extent and offset, so user data cannot be mistaken for a record, and one
+//!   damaged record does not hide others.
+//! - An extent is never appended to after the process that created it exits. Writes in flight at that point
+//!   were never acknowledged.
+//! - Extents are [compacted](Disk::compact) once garbage exceeds an eighth of the live data. A disk that is
+//!   low on space frees each deleted block immediately.
+//! - Files with unrecognized content are [set aside](Disk::damaged_files), never removed.
+//! - Writing stops after a failed sync, because the on-disk state is then unknown.
+//! - The disk is never filled completely.
 
 mod block;
 mod buffers;

@@ -2,28 +2,29 @@
 //!
 //! ```text
 //!  0  magic "LSR2"
-//!  4  the extent's nonce        ┐ so that no data, and nothing
-//! 12  place, in units of 4 KiB  ┘ of elsewhere, looks like a record
+//!  4  the extent's nonce        ┐ so that user data or a misplaced
+//! 12  offset, in 4 KiB pages    ┘ copy cannot pass for a record
 //! 16  kind, and three zeros
 //! 20  id of the block
 //! 40  length of the body
-//! 44  CRC-32 of all before it and of the hashes
+//! 44  CRC-32 of the preceding fields and the hashes
 //! 48  a hash for each 64 KiB of the body, 8 bytes: its CRC-64/NVME
 //!  …  the body
 //! ```
-//! Numbers are big-endian. The hashes are there to find rot, not forgery: whoever can write to the disk can write them as well.
+//! Numbers are big-endian. The hashes detect bit rot, not tampering: an attacker who can write to the disk
+//! can rewrite them too.
 
 use crate::{BLOCK_BYTES_MAX, BlockId};
 
 /// Records begin at multiples of this.
 pub(crate) const ALIGN: u64 = PAGE_BYTES as u64;
-/// The same, in memory.
+/// The page size, which is also the alignment in memory.
 pub(crate) const PAGE_BYTES: usize = 4 << 10;
-/// So much of a body has one hash.
+/// The length of body data that one hash covers.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
-/// Bytes of a record before its hashes.
+/// The length of the fixed header, without the hashes.
 pub(crate) const HEADER_BYTES: usize = 48;
-/// Bytes of the largest record before its body.
+/// The maximum length of a header, including its hashes.
 pub(crate) const HEAD_BYTES_MAX: usize = head_bytes(BLOCK_BYTES_MAX);
 
 const MAGIC: [u8; 4] = *b"LSR2";
@@ -31,12 +32,12 @@ const HASH_BYTES: usize = 8;
 
 pub(crate) type Hash = [u8; HASH_BYTES];
 
-/// What a record says.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// The body is a block.
     Block,
-    /// The body is a list of ids: those blocks were deleted.
+    /// A tombstone record. The body lists the IDs of deleted blocks.
     Deletion,
 }
 
@@ -44,19 +45,19 @@ pub(crate) enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Header {
     pub(crate) kind: Kind,
-    /// Of a deletion: nobody's.
+    /// A placeholder in tombstone records.
     pub(crate) id: BlockId,
-    /// Of the body.
+    /// The length of the body.
     pub(crate) bytes: usize,
     pub(crate) hashes: Vec<Hash>,
 }
 
-/// Where a record stands.
+/// The extent and offset that a record is bound to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Spot {
+pub(crate) struct RecordPosition {
     pub(crate) nonce: u64,
     /// In units of [`ALIGN`].
-    pub(crate) at: u32,
+    pub(crate) page: u32,
 }
 
 /// The hash of a chunk.
@@ -64,13 +65,13 @@ pub(crate) fn hash(chunk: &[u8]) -> Hash {
     lightningstor_crc64::checksum(chunk).to_be_bytes()
 }
 
-/// Bytes of a record before its body.
+/// The length of a record's header, including its hashes.
 pub(crate) const fn head_bytes(body_bytes: usize) -> usize {
     HEADER_BYTES + body_bytes.div_ceil(CHUNK_BYTES) * HASH_BYTES
 }
 
-/// What a record takes up, in units of [`ALIGN`].
-pub(crate) fn room(body_bytes: usize) -> u32 {
+/// The number of pages that a record occupies.
+pub(crate) fn record_pages(body_bytes: usize) -> u32 {
     let bytes = (head_bytes(body_bytes) + body_bytes) as u64;
     u32::try_from(bytes.div_ceil(ALIGN)).unwrap_or(u32::MAX)
 }
@@ -80,50 +81,51 @@ impl Header {
         Self { kind, id, bytes: body.len(), hashes: body.chunks(CHUNK_BYTES).map(hash).collect() }
     }
 
-    /// Everything before the body, at its spot.
-    pub(crate) fn encode(&self, spot: Spot) -> Vec<u8> {
+    /// Encodes the header and hashes of a record at `position`.
+    pub(crate) fn encode(&self, position: RecordPosition) -> Vec<u8> {
         let kind = match self.kind {
             Kind::Block => 1,
             Kind::Deletion => 2,
         };
         let mut out = Vec::with_capacity(head_bytes(self.bytes));
         out.extend(MAGIC);
-        out.extend(spot.nonce.to_be_bytes());
-        out.extend(spot.at.to_be_bytes());
+        out.extend(position.nonce.to_be_bytes());
+        out.extend(position.page.to_be_bytes());
         out.extend([kind, 0, 0, 0]);
         out.extend(self.id.encode());
         out.extend(u32::try_from(self.bytes).unwrap_or(u32::MAX).to_be_bytes());
         let hashes = self.hashes.concat();
-        out.extend(check_sum(&out, &hashes).to_be_bytes());
+        out.extend(header_crc(&out, &hashes).to_be_bytes());
         out.extend(hashes);
         out
     }
 
-    /// How long the body of the record is that these bytes may begin; `None`: they begin none at this spot.
-    pub(crate) fn promises(head: &[u8; HEADER_BYTES], spot: Spot) -> Option<usize> {
-        let stands = [&MAGIC[..], &spot.nonce.to_be_bytes(), &spot.at.to_be_bytes()].concat();
-        let bytes = usize::try_from(number(head, 40)).ok()?;
-        (head.starts_with(&stands) && (1..=BLOCK_BYTES_MAX).contains(&bytes)).then_some(bytes)
+    /// Returns the body length if these bytes look like a record header at `position`. Does not verify the
+    /// CRC.
+    pub(crate) fn peek_body_bytes(head: &[u8; HEADER_BYTES], position: RecordPosition) -> Option<usize> {
+        let prefix = [&MAGIC[..], &position.nonce.to_be_bytes(), &position.page.to_be_bytes()].concat();
+        let bytes = usize::try_from(read_u32(head, 40)).ok()?;
+        (head.starts_with(&prefix) && (1..=BLOCK_BYTES_MAX).contains(&bytes)).then_some(bytes)
     }
 
-    /// The nonce that a record repeats, if these bytes begin one.
+    /// Reads the nonce field without validating the header.
     pub(crate) fn nonce(head: &[u8; HEADER_BYTES]) -> u64 {
         let mut nonce = [0; 8];
         nonce.copy_from_slice(&head[4..12]);
         u64::from_be_bytes(nonce)
     }
 
-    /// Reads everything before the body of a record that begins so; `None`: it is damaged.
-    pub(crate) fn decode(record: &[u8], spot: Spot) -> Option<Self> {
+    /// Decodes the header at the start of `record`. Returns `None` if it is damaged.
+    pub(crate) fn decode(record: &[u8], position: RecordPosition) -> Option<Self> {
         let head = record.first_chunk()?;
-        let bytes = Self::promises(head, spot)?;
+        let bytes = Self::peek_body_bytes(head, position)?;
         let hashes = record.get(HEADER_BYTES..head_bytes(bytes))?;
         let kind = match head[16] {
             1 => Kind::Block,
             2 => Kind::Deletion,
             _ => return None,
         };
-        if check_sum(&head[..44], hashes) != number(head, 44) {
+        if header_crc(&head[..44], hashes) != read_u32(head, 44) {
             return None;
         }
         let mut id = [0; BlockId::BYTES];
@@ -132,24 +134,24 @@ impl Header {
         Some(Self { kind, id: BlockId::decode(id), bytes, hashes })
     }
 
-    /// The first chunk of these that is not as it was written. They begin with chunk `first`.
+    /// Returns the index of the first chunk that fails its checksum. `chunks` starts at index `first`.
     pub(crate) fn first_damaged(&self, first: usize, chunks: &[u8]) -> Option<usize> {
         let hashes = self.hashes.get(first..).unwrap_or_default();
-        let mut read = chunks.chunks(CHUNK_BYTES).zip(hashes);
-        read.position(|(chunk, wanted)| hash(chunk) != *wanted).map(|position| first + position)
+        let mut pairs = chunks.chunks(CHUNK_BYTES).zip(hashes);
+        pairs.position(|(chunk, expected)| hash(chunk) != *expected).map(|position| first + position)
     }
 }
 
-fn check_sum(head: &[u8], hashes: &[u8]) -> u32 {
-    let mut sum = crc32fast::Hasher::new();
-    sum.update(head);
-    sum.update(hashes);
-    sum.finalize()
+fn header_crc(head: &[u8], hashes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new();
+    hasher.update(head);
+    hasher.update(hashes);
+    hasher.finalize()
 }
 
-fn number(head: &[u8; HEADER_BYTES], at: usize) -> u32 {
+fn read_u32(head: &[u8; HEADER_BYTES], offset: usize) -> u32 {
     let mut bytes = [0; 4];
-    bytes.copy_from_slice(&head[at..at + 4]);
+    bytes.copy_from_slice(&head[offset..offset + 4]);
     u32::from_be_bytes(bytes)
 }
 
@@ -160,34 +162,36 @@ mod tests {
     use super::*;
     use crate::DataId;
 
-    const SPOT: Spot = Spot { nonce: 7, at: 3 };
+    const POSITION: RecordPosition = RecordPosition { nonce: 7, page: 3 };
 
     fn encoded(body: &[u8]) -> (Header, Vec<u8>) {
         let id = BlockId { data: DataId([9; 16]), index: 5 };
         let header = Header::new(Kind::Block, id, body);
-        let record = [&header.encode(SPOT)[..], body].concat();
+        let record = [&header.encode(POSITION)[..], body].concat();
         (header, record)
     }
 
     #[test]
-    fn record_is_one_only_where_it_was_written() {
+    fn record_is_valid_only_at_its_position() {
         let (header, record) = encoded(&[1; 200_000]);
-        assert_eq!(Header::decode(&record, SPOT), Some(header));
-        for elsewhere in [Spot { at: 4, ..SPOT }, Spot { nonce: 8, ..SPOT }] {
-            assert_eq!(Header::decode(&record, elsewhere), None);
+        assert_eq!(Header::decode(&record, POSITION), Some(header));
+        for wrong_position in
+            [RecordPosition { page: 4, ..POSITION }, RecordPosition { nonce: 8, ..POSITION }]
+        {
+            assert_eq!(Header::decode(&record, wrong_position), None);
         }
     }
 
     proptest! {
         #[test]
-        fn one_changed_bit_is_noticed(at in 0..HEADER_BYTES + 4 * HASH_BYTES, bit in 0..8) {
+        fn header_bit_flip_is_detected(at in 0..HEADER_BYTES + 4 * HASH_BYTES, bit in 0..8) {
             let (_, mut record) = encoded(&[1; 200_000]);
             record[at] ^= 1_u8 << bit;
-            prop_assert_eq!(Header::decode(&record, SPOT), None);
+            prop_assert_eq!(Header::decode(&record, POSITION), None);
         }
 
         #[test]
-        fn damaged_chunk_is_named(length in 1_usize..300_000, at: prop::sample::Index) {
+        fn damaged_chunk_is_located(length in 1_usize..300_000, at: prop::sample::Index) {
             let mut body = vec![3; length];
             let (header, _) = encoded(&body);
             prop_assert_eq!(header.first_damaged(0, &body), None);

@@ -1,4 +1,4 @@
-//! The one thread that writes: it takes whatever waits, appends it, syncs once, and answers.
+//! The single writer thread. It uses group commit: drain the queue, append, sync once, then reply.
 
 use std::{
     collections::HashSet,
@@ -13,85 +13,83 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use crate::{
     BlockId, DataId, WriteError,
     extent::{self, Extent},
-    index::{Filled, Index, Place},
+    index::{BlockLocation, ExtentState, Index},
     output::Output,
-    record::{ALIGN, Header, Kind, room},
+    record::{ALIGN, Header, Kind, record_pages},
     summary,
     write_batch::WriteBatch,
 };
 
-/// Bytes of one group, but for the block that goes beyond.
+/// A commit group is closed once it reaches this size.
 const GROUP_BYTES_MAX: usize = 16 << 20;
-/// So much room is set aside at a time, in units of 4 KiB.
-pub(crate) const RESERVE: u32 = 32 << 8;
-/// What may not be synced yet is in the last so many units of 4 KiB.
-pub(crate) const UNSYNCED_MAX: u32 = 64 << 8;
-/// Ids of one deletion's record.
-const DELETED_MAX: usize = 10_000;
+/// The number of 4 KiB pages preallocated at a time.
+pub(crate) const PREALLOCATE_PAGES: u32 = 32 << 8;
+/// Unsynced data is always within this many 4 KiB pages of the end.
+pub(crate) const UNSYNCED_PAGES_MAX: u32 = 64 << 8;
+const TOMBSTONES_PER_RECORD_MAX: usize = 10_000;
 
-/// What the thread is asked for.
+/// A request to the writer thread.
 #[derive(Debug)]
 pub(crate) enum Job {
     /// Append a new block.
     Write { header: Header, data: Bytes },
-    /// Append a block again, if it is still there.
-    Move { header: Header, data: Bytes, from: Place },
-    /// Note that blocks are deleted.
+    /// Rewrite a block for compaction, if it is still at `from`.
+    Move { header: Header, data: Bytes, from: BlockLocation },
+    /// Write tombstones.
     Delete { ids: Vec<BlockId> },
-    /// Note again, in another extent, that blocks were deleted.
-    StayDeleted { ids: Vec<BlockId> },
+    /// Copy tombstones out of an extent that is being compacted.
+    MoveTombstones { ids: Vec<BlockId> },
     /// Write nothing more to this extent.
     Seal { extent: u32 },
-    /// Remove an extent in which nothing lives. These are the blocks of its records. A damaged one is set aside.
+    /// Remove an extent without live blocks. `dead` lists its block records. A damaged extent is renamed
+    /// instead.
     Remove { extent: u32, dead: Vec<BlockId>, is_damaged: bool },
 }
 
-/// A job on its way.
 #[derive(Debug)]
-pub(crate) struct Pending {
+pub(crate) struct QueuedJob {
     pub(crate) job: Job,
-    pub(crate) answer: oneshot::Sender<Result<(), WriteError>>,
-    pub(crate) _room: OwnedSemaphorePermit,
+    pub(crate) reply: oneshot::Sender<Result<(), WriteError>>,
+    pub(crate) _permit: OwnedSemaphorePermit,
 }
 
 pub(crate) struct Writer {
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     pub(crate) index: Arc<RwLock<Index>>,
-    /// Size at which an extent is full, in units of 4 KiB.
-    pub(crate) extent_room: u32,
-    /// The disk keeps so many bytes free.
+    pub(crate) extent_pages_max: u32,
+    /// The space to leave free on the file system.
     pub(crate) free_bytes_min: u64,
-    /// The extent that is written to.
-    pub(crate) open: Option<Open>,
-    /// Its last records, which are not written yet.
-    pub(crate) gathered: WriteBatch,
-    /// What the group that is being written deletes.
+    /// The extent being appended to.
+    pub(crate) active: Option<ActiveExtent>,
+    /// Records appended to the active extent but not yet written.
+    pub(crate) batch: WriteBatch,
+    /// Blocks deleted by the current group.
     pub(crate) deleted: HashSet<BlockId>,
-    /// What it writes, but for blocks that only move.
+    /// Blocks written by the current group, excluding moves.
     pub(crate) written: HashSet<BlockId>,
-    /// Blocks that were being written when the process before this one ended.
-    pub(crate) unfinished: Vec<BlockId>,
-    /// Why nothing is written any more.
-    pub(crate) failed: Arc<OnceLock<Arc<io::Error>>>,
+    /// Blocks that the previous process left partly written.
+    pub(crate) torn_blocks: Vec<BlockId>,
+    /// The error that disabled writes.
+    pub(crate) failure: Arc<OnceLock<Arc<io::Error>>>,
 }
 
-/// An extent that is written to.
 #[derive(Debug)]
-pub(crate) struct Open {
+pub(crate) struct ActiveExtent {
     extent: Extent,
     output: Output,
-    /// Where the next record goes, and up to where there is room, in units of 4 KiB.
+    /// The page of the next record.
     end: u32,
+    /// The end of the preallocated space, in pages.
     reserved: u32,
-    /// Whether the file system has really set that room aside.
+    /// False if the file system does not support preallocation.
     is_reserved: bool,
 }
 
-/// What becomes true once a group is synced.
+/// An index update to apply once the group is synced.
 enum Change {
-    Put(BlockId, Place),
-    Delete { ids: Vec<BlockId>, noted_in: u32 },
-    StayDeleted { ids: usize, noted_in: u32 },
+    Put(BlockId, BlockLocation),
+    Delete { ids: Vec<BlockId>, tombstone_extent: u32 },
+    MoveTombstones { count: usize, tombstone_extent: u32 },
 }
 
 impl Job {
@@ -104,118 +102,124 @@ impl Job {
 }
 
 impl Writer {
-    pub(crate) fn run(mut self, mut waiting: mpsc::Receiver<Pending>) {
-        self.note_unfinished();
-        while let Some(first) = waiting.blocking_recv() {
+    pub(crate) fn run(mut self, mut queue: mpsc::Receiver<QueuedJob>) {
+        self.delete_torn_blocks();
+        while let Some(first) = queue.blocking_recv() {
             let mut bytes = first.job.bytes();
             let mut group = vec![first];
             while bytes < GROUP_BYTES_MAX
-                && let Ok(next) = waiting.try_recv()
+                && let Ok(next) = queue.try_recv()
             {
                 bytes += next.job.bytes();
                 group.push(next);
             }
-            self.write(group);
+            self.commit_group(group);
         }
-        if let Some(Open { extent, end, .. }) = self.open
-            && let Err(error) = extent.cut(end)
+        if let Some(ActiveExtent { extent, end, .. }) = self.active
+            && let Err(error) = extent.truncate(end)
         {
             tracing::debug!(%error, "could not release the preallocated space of the last extent");
         }
     }
 
-    /// Says for good that some blocks were never written: nobody looks so closely at their extent again.
-    fn note_unfinished(&mut self) {
-        let ids = std::mem::take(&mut self.unfinished);
+    /// Writes tombstones for torn blocks, because later starts check only the newest extent for torn writes.
+    fn delete_torn_blocks(&mut self) {
+        let ids = std::mem::take(&mut self.torn_blocks);
         if ids.is_empty() {
             return;
         }
-        let noted = self.note_deleted(&ids).and_then(|noted_in| self.sync().map(|()| noted_in));
-        match noted {
-            Ok(noted_in) => {
-                self.index.write().unwrap_or_else(PoisonError::into_inner).note(noted_in, ids.len());
+        let result =
+            self.append_tombstones(&ids).and_then(|tombstone_extent| self.sync().map(|()| tombstone_extent));
+        match result {
+            Ok(tombstone_extent) => {
+                self.index
+                    .write()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .add_tombstones(tombstone_extent, ids.len());
             }
             Err(error) => tracing::warn!(%error, "could not record incomplete blocks"),
         }
     }
 
-    fn write(&mut self, group: Vec<Pending>) {
+    fn commit_group(&mut self, group: Vec<QueuedJob>) {
         self.deleted.clear();
         self.written.clear();
         let mut changes = Vec::with_capacity(group.len());
-        let mut waiting = Vec::with_capacity(group.len());
-        for Pending { job, answer, _room } in group {
-            let outcome = match self.failed.get() {
+        let mut replies = Vec::with_capacity(group.len());
+        for QueuedJob { job, reply, _permit } in group {
+            let outcome = match self.failure.get() {
                 Some(error) => Err(WriteError::Failed(Arc::clone(error))),
-                None => self.carry_out(job),
+                None => self.execute(job),
             };
             match outcome {
                 Ok(change) => {
                     changes.extend(change);
-                    waiting.push((answer, _room));
+                    replies.push((reply, _permit));
                 }
-                Err(error) => drop(answer.send(Err(error))),
+                Err(error) => drop(reply.send(Err(error))),
             }
         }
-        let synced = self.sync();
-        if synced.is_ok() {
+        let sync_result = self.sync();
+        if sync_result.is_ok() {
             self.apply(changes);
         }
-        // Only now that the index is free: a reader that cannot wait passes over an index that is held.
-        for (answer, _room) in waiting {
-            // Who does not wait any more does not know whether it happened.
-            drop(answer.send(synced.clone()));
+        // Reply only after releasing the index lock, because non-blocking reads fail while it is held.
+        for (reply, _permit) in replies {
+            // A caller that has cancelled does not learn the outcome.
+            drop(reply.send(sync_result.clone()));
         }
     }
 
-    /// Tells the index what is on the disk now.
+    /// Applies synced changes to the index.
     fn apply(&self, changes: Vec<Change>) {
         let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
         for change in changes {
             match change {
-                Change::Put(id, place) => index.put(id, place),
-                Change::Delete { ids, noted_in } => {
-                    index.note(noted_in, ids.len());
+                Change::Put(id, location) => index.put(id, location),
+                Change::Delete { ids, tombstone_extent } => {
+                    index.add_tombstones(tombstone_extent, ids.len());
                     ids.into_iter().for_each(|id| index.delete(id));
                 }
-                Change::StayDeleted { ids, noted_in } => index.note(noted_in, ids),
+                Change::MoveTombstones { count, tombstone_extent } => {
+                    index.add_tombstones(tombstone_extent, count)
+                }
             }
         }
     }
 
-    fn carry_out(&mut self, job: Job) -> Result<Option<Change>, WriteError> {
+    fn execute(&mut self, job: Job) -> Result<Option<Change>, WriteError> {
         match job {
             Job::Write { header, data } => {
-                let place = self.append(&header, &data, false)?;
+                let location = self.append(&header, &data, false)?;
                 self.written.insert(header.id);
-                Ok(Some(Change::Put(header.id, place)))
+                Ok(Some(Change::Put(header.id, location)))
             }
             Job::Move { header, data, from } => {
-                // A deletion that was noted already must not be followed by the block that it deletes.
-                let is_there = self.read_index(|index| index.place(header.id)) == Some(from);
-                if !is_there || self.deleted.contains(&header.id) {
+                // Rewriting a block after its tombstone would resurrect it.
+                let is_current = self.read_index(|index| index.location(header.id)) == Some(from);
+                if !is_current || self.deleted.contains(&header.id) {
                     return Ok(None);
                 }
-                let place = self.append(&header, &data, true)?;
-                Ok(Some(Change::Put(header.id, place)))
+                let location = self.append(&header, &data, true)?;
+                Ok(Some(Change::Put(header.id, location)))
             }
             Job::Delete { ids } => {
-                let noted_in = self.note_deleted(&ids)?;
+                let tombstone_extent = self.append_tombstones(&ids)?;
                 self.deleted.extend(&ids);
-                Ok(Some(Change::Delete { ids, noted_in }))
+                Ok(Some(Change::Delete { ids, tombstone_extent }))
             }
-            Job::StayDeleted { mut ids } => {
-                // Some may have been written again. Behind the new block, the note would delete it at the next start.
+            Job::MoveTombstones { mut ids } => {
+                // Skip blocks that were written again: a later tombstone would delete them at the next start.
                 let written = &self.written;
                 self.read_index(|index| {
-                    ids.retain(|id| index.place(*id).is_none() && !written.contains(id));
+                    ids.retain(|id| index.location(*id).is_none() && !written.contains(id));
                 });
-                let noted_in = self.note_deleted(&ids)?;
-                Ok(Some(Change::StayDeleted { ids: ids.len(), noted_in }))
+                let tombstone_extent = self.append_tombstones(&ids)?;
+                Ok(Some(Change::MoveTombstones { count: ids.len(), tombstone_extent }))
             }
             Job::Seal { extent } => {
-                if self.open.as_ref().is_some_and(|open| open.extent.number == extent) {
-                    self.seal().map_err(|error| self.judge(error))?;
+                if self.active.as_ref().is_some_and(|active| active.extent.number == extent) {
+                    self.seal().map_err(|error| self.handle_io_error(error))?;
                 }
                 Ok(None)
             }
@@ -223,140 +227,155 @@ impl Writer {
         }
     }
 
-    /// Notes that blocks are deleted; returns the extent that says so of the last ones.
-    fn note_deleted(&mut self, ids: &[BlockId]) -> Result<u32, WriteError> {
-        let mut noted_in = 0;
-        for some in ids.chunks(DELETED_MAX) {
-            let body: Bytes = some.iter().flat_map(|id| id.encode()).collect();
-            let nobody = BlockId { data: DataId([0; 16]), index: 0 };
-            noted_in = self.append(&Header::new(Kind::Deletion, nobody, &body), &body, true)?.extent;
+    /// Appends tombstones, and returns the extent that holds the last of them.
+    fn append_tombstones(&mut self, ids: &[BlockId]) -> Result<u32, WriteError> {
+        let mut tombstone_extent = 0;
+        for chunk in ids.chunks(TOMBSTONES_PER_RECORD_MAX) {
+            let body: Bytes = chunk.iter().flat_map(|id| id.encode()).collect();
+            let placeholder_id = BlockId { data: DataId([0; 16]), index: 0 };
+            let header = Header::new(Kind::Deletion, placeholder_id, &body);
+            tombstone_extent = self.append(&header, &body, true)?.extent;
         }
-        Ok(noted_in)
+        Ok(tombstone_extent)
     }
 
     fn read_index<T>(&self, read: impl FnOnce(&Index) -> T) -> T {
         read(&self.index.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Appends a record. It is on the disk after the next sync. One that `gives_room` back in the end may take the room that is kept
-    /// free: a full disk would stay full without it.
-    fn append(&mut self, header: &Header, body: &Bytes, gives_room: bool) -> Result<Place, WriteError> {
-        let room = room(header.bytes);
-        let (extent, at) = self.room_for(room, gives_room).map_err(|error| self.judge(error))?;
-        let head = extent.encode(at, header);
-        if !self.gathered.has_room(head.len() + body.len()) {
-            self.write_gathered().map_err(|error| self.fail(error))?;
+    /// Appends a record, which is durable after the next sync. A record that eventually `frees_space` may use
+    /// the free-space reserve; otherwise a full disk would stay full.
+    fn append(
+        &mut self,
+        header: &Header,
+        body: &Bytes,
+        frees_space: bool,
+    ) -> Result<BlockLocation, WriteError> {
+        let pages = record_pages(header.bytes);
+        let (extent, page) =
+            self.allocate(pages, frees_space).map_err(|error| self.handle_io_error(error))?;
+        let head = extent.encode(page, header);
+        if !self.batch.fits(head.len() + body.len()) {
+            self.flush_batch().map_err(|error| self.fail(error))?;
         }
-        self.gathered.add(at, &head, body);
-        // Where no room is set aside, the disk may turn out to be full only now. That must not cost others what they have written.
-        if self.open.as_ref().is_some_and(|open| !open.is_reserved) {
-            self.write_gathered().map_err(|error| self.judge(error))?;
+        self.batch.add(page, &head, body);
+        // Without preallocation, any write may find the disk full. Flush each record alone, so that such a
+        // failure affects only its own job.
+        if self.active.as_ref().is_some_and(|active| !active.is_reserved) {
+            self.flush_batch().map_err(|error| self.handle_io_error(error))?;
         }
-        if let Some(open) = &mut self.open {
-            open.end = at + room;
+        if let Some(active) = &mut self.active {
+            active.end = page + pages;
         }
         let bytes = u32::try_from(header.bytes).unwrap_or(u32::MAX);
-        Ok(Place { extent: extent.number, at, bytes })
+        Ok(BlockLocation { extent: extent.number, page, bytes })
     }
 
-    /// Writes the records that wait for it. If that fails, others than the last one may be lost.
-    fn write_gathered(&mut self) -> io::Result<()> {
-        match &mut self.open {
-            Some(open) => self.gathered.write(&mut open.output),
+    /// Writes the pending records. On failure, any of them may be lost.
+    fn flush_batch(&mut self) -> io::Result<()> {
+        match &mut self.active {
+            Some(active) => self.batch.write(&mut active.output),
             None => Ok(()),
         }
     }
 
-    /// An extent with so much room, and where it begins.
-    fn room_for(&mut self, room: u32, gives_room: bool) -> io::Result<(Extent, u32)> {
-        let is_full = |open: &Open| open.end > 1 && open.end.saturating_add(room) > self.extent_room;
-        if self.open.as_ref().is_some_and(is_full) {
+    /// Allocates space for a record, and returns its extent and first page.
+    fn allocate(&mut self, pages: u32, frees_space: bool) -> io::Result<(Extent, u32)> {
+        let is_full = |active: &ActiveExtent| {
+            active.end > 1 && active.end.saturating_add(pages) > self.extent_pages_max
+        };
+        if self.active.as_ref().is_some_and(is_full) {
             self.seal()?;
         }
-        if self.open.is_none() {
-            self.open = Some(self.begin()?);
+        if self.active.is_none() {
+            self.active = Some(self.create_extent()?);
         }
-        let Some(open) = &mut self.open else { return Err(io::ErrorKind::NotFound.into()) };
-        if open.end + room > open.reserved {
-            let free = free_bytes(&self.folder)?;
-            let more = match RESERVE.max(room) {
-                more if has_room(free, self.free_bytes_min, more) => more,
-                // No more than that, or others would use the rest.
-                _ if gives_room && has_room(free, 0, room) => room,
+        let Some(active) = &mut self.active else { return Err(io::ErrorKind::NotFound.into()) };
+        if active.end + pages > active.reserved {
+            let free = free_bytes(&self.dir)?;
+            let extra_pages = match PREALLOCATE_PAGES.max(pages) {
+                extra_pages if has_space(free, self.free_bytes_min, extra_pages) => extra_pages,
+                // Allocate only this record, or ordinary writes would use up the reserve.
+                _ if frees_space && has_space(free, 0, pages) => pages,
                 _ => return Err(io::ErrorKind::StorageFull.into()),
             };
-            open.is_reserved = open.extent.reserve(open.reserved, open.reserved + more)?;
-            open.reserved += more;
+            active.is_reserved = active.extent.reserve(active.reserved, active.reserved + extra_pages)?;
+            active.reserved += extra_pages;
         }
-        Ok((open.extent.clone(), open.end))
+        Ok((active.extent.clone(), active.end))
     }
 
-    fn begin(&self) -> io::Result<Open> {
+    fn create_extent(&self) -> io::Result<ActiveExtent> {
         let last = self.read_index(|index| index.extents.last_key_value().map(|(number, _)| *number));
         let mut number = last.map_or(1, |last| last + 1);
-        // One that was not begun to its end has taken a number all the same.
-        while extent::path(&self.folder, number).exists() {
+        // A partly created extent is not in the index, but still uses its number.
+        while extent::path(&self.dir, number).exists() {
             number += 1;
         }
-        let extent = Extent::create(&self.folder, number)?;
-        sync_folder(&self.folder)?;
-        let filled = Filled::empty(extent.clone());
-        self.index.write().unwrap_or_else(PoisonError::into_inner).extents.insert(number, filled);
-        let output = extent.output(&self.folder);
-        Ok(Open { extent, output, end: 1, reserved: 1, is_reserved: false })
+        let extent = Extent::create(&self.dir, number)?;
+        sync_dir(&self.dir)?;
+        let state = ExtentState::empty(extent.clone());
+        self.index.write().unwrap_or_else(PoisonError::into_inner).extents.insert(number, state);
+        let output = extent.output(&self.dir);
+        Ok(ActiveExtent { extent, output, end: 1, reserved: 1, is_reserved: false })
     }
 
-    /// Nothing is written to the extent from now on. A failure is never that of a full disk, whatever it says: what the group has
-    /// written there before may be lost.
+    /// Closes the active extent. Errors are never reported as a full disk, because earlier records of the
+    /// group may be lost.
     fn seal(&mut self) -> io::Result<()> {
-        let written = self.write_gathered();
-        if let Some(Open { extent, end, .. }) = self.open.take() {
-            written.and_then(|()| extent.cut(end)).and_then(|()| extent.sync()).map_err(io::Error::other)?;
-            self.note_end(extent.number, end);
+        let flush_result = self.flush_batch();
+        if let Some(ActiveExtent { extent, end, .. }) = self.active.take() {
+            flush_result
+                .and_then(|()| extent.truncate(end))
+                .and_then(|()| extent.sync())
+                .map_err(io::Error::other)?;
+            self.set_extent_end(extent.number, end);
         }
         Ok(())
     }
 
-    fn note_end(&self, extent: u32, end: u32) {
+    fn set_extent_end(&self, extent: u32, end: u32) {
         let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(filled) = index.extents.get_mut(&extent) {
-            filled.end = end;
+        if let Some(state) = index.extents.get_mut(&extent) {
+            state.end = end;
         }
     }
 
     fn sync(&mut self) -> Result<(), WriteError> {
-        if let Some(error) = self.failed.get() {
+        if let Some(error) = self.failure.get() {
             return Err(WriteError::Failed(Arc::clone(error)));
         }
-        let Some((extent, end)) = self.open.as_ref().map(|open| (open.extent.clone(), open.end)) else {
+        let Some((extent, end)) = self.active.as_ref().map(|active| (active.extent.clone(), active.end))
+        else {
             return Ok(());
         };
-        let written = self.write_gathered();
-        written.and_then(|()| extent.sync()).map_err(|error| self.fail(error))?;
-        self.note_end(extent.number, end);
+        let flush_result = self.flush_batch();
+        flush_result.and_then(|()| extent.sync()).map_err(|error| self.fail(error))?;
+        self.set_extent_end(extent.number, end);
         Ok(())
     }
 
     fn remove(&mut self, extent: u32, dead: &[BlockId], is_damaged: bool) -> Result<(), WriteError> {
-        // What was moved out of it has to be on the disk first.
+        // Blocks moved out of the extent must be durable first.
         self.sync()?;
-        // There may be none, and one that stays is never used.
-        drop(std::fs::remove_file(summary::path(&self.folder, extent)));
-        let file = extent::path(&self.folder, extent);
-        let aside = is_damaged.then(|| file.with_extension(format!("{:08x}.damaged", rand::random::<u32>())));
-        let removed = match &aside {
-            Some(aside) => std::fs::rename(file, aside),
+        // The summary may not exist, and a stale one is never used.
+        drop(std::fs::remove_file(summary::path(&self.dir, extent)));
+        let file = extent::path(&self.dir, extent);
+        let damaged_path =
+            is_damaged.then(|| file.with_extension(format!("{:08x}.damaged", rand::random::<u32>())));
+        let result = match &damaged_path {
+            Some(damaged_path) => std::fs::rename(file, damaged_path),
             None => std::fs::remove_file(file),
         };
-        removed.and_then(|()| sync_folder(&self.folder)).map_err(|error| self.fail(error))?;
+        result.and_then(|()| sync_dir(&self.dir)).map_err(|error| self.fail(error))?;
         let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
         index.remove(extent, dead);
-        index.damaged_files.extend(aside);
+        index.damaged_files.extend(damaged_path);
         Ok(())
     }
 
-    /// A full disk is told and may have room later; after any other failure nobody knows what is on the disk.
-    fn judge(&mut self, error: io::Error) -> WriteError {
+    /// A full disk can recover. Any other error leaves the on-disk state unknown, and disables writes.
+    fn handle_io_error(&mut self, error: io::Error) -> WriteError {
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => WriteError::NoSpace,
             _ => self.fail(error),
@@ -364,28 +383,28 @@ impl Writer {
     }
 
     fn fail(&mut self, error: io::Error) -> WriteError {
-        tracing::error!(%error, folder = %self.folder.display(), "writes to the disk are disabled until a restart");
-        WriteError::Failed(Arc::clone(self.failed.get_or_init(|| Arc::new(error))))
+        tracing::error!(%error, folder = %self.dir.display(), "writes to the disk are disabled until a restart");
+        WriteError::Failed(Arc::clone(self.failure.get_or_init(|| Arc::new(error))))
     }
 }
 
-/// Whether so much more, in units of 4 KiB, leaves free what is to stay free.
-pub(crate) fn has_room(free_bytes: u64, free_bytes_min: u64, more: u32) -> bool {
-    free_bytes >= free_bytes_min.saturating_add(u64::from(more) * ALIGN)
+/// Whether allocating `extra_pages` leaves at least `free_bytes_min` free.
+pub(crate) fn has_space(free_bytes: u64, free_bytes_min: u64, extra_pages: u32) -> bool {
+    free_bytes >= free_bytes_min.saturating_add(u64::from(extra_pages) * ALIGN)
 }
 
-/// Bytes that the file system has left for us.
-pub(crate) fn free_bytes(folder: &std::path::Path) -> io::Result<u64> {
-    let stat = nix::sys::statvfs::statvfs(folder)?;
+/// The file system's available space.
+pub(crate) fn free_bytes(dir: &std::path::Path) -> io::Result<u64> {
+    let stat = nix::sys::statvfs::statvfs(dir)?;
     Ok(stat.blocks_available() * stat.fragment_size())
 }
 
-/// Bytes of the file system.
-pub(crate) fn size_bytes(folder: &std::path::Path) -> io::Result<u64> {
-    let stat = nix::sys::statvfs::statvfs(folder)?;
+/// The file system's total size.
+pub(crate) fn size_bytes(dir: &std::path::Path) -> io::Result<u64> {
+    let stat = nix::sys::statvfs::statvfs(dir)?;
     Ok(stat.blocks() * stat.fragment_size())
 }
 
-pub(crate) fn sync_folder(folder: &std::path::Path) -> io::Result<()> {
-    std::fs::File::open(folder)?.sync_all()
+pub(crate) fn sync_dir(dir: &std::path::Path) -> io::Result<()> {
+    std::fs::File::open(dir)?.sync_all()
 }

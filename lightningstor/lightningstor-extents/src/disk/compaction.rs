@@ -1,4 +1,4 @@
-//! Gives back the room of extents of which much is dead.
+//! Reclaims the space of deleted blocks by rewriting extents or punching holes.
 
 use std::{
     collections::HashMap,
@@ -7,205 +7,219 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{Disk, bytes};
+use super::{Disk, body_bytes};
 use crate::{
     BLOCK_BYTES_MAX, BlockId, ReadError, WriteError,
     extent::{self, Extent},
-    index::{Filled, Index, Place},
+    index::{BlockLocation, ExtentState, Index},
     record::{Header, Kind},
     summary::{Entry, Summary},
     writer::Job,
 };
 
-/// Room is given back once more is dead than this part of what lives...
-const DEAD_SHARE: u64 = 8;
-/// ...and than this part of an extent.
-const SMALL_SHARE: u32 = 32;
+/// Compaction starts when garbage exceeds the live data divided by this, plus some slack.
+const GARBAGE_DIVISOR: u64 = 8;
+/// The slack is the extent size divided by this.
+const SLACK_DIVISOR: u32 = 32;
 
-/// Holes are punched into an extent once so many more of its pages are dead.
+/// Holes are punched once an extent has this many newly dead pages.
 const PUNCHED_PAGES_MIN: u32 = 16;
-/// Before an extent with a damaged block is looked at again. Until then, there may be a better one elsewhere.
-const STUCK: Duration = Duration::from_secs(3_600);
+/// The delay before retrying an extent with a damaged block, which may be repaired in the meantime.
+const RETRY_DELAY: Duration = Duration::from_secs(3_600);
 
 impl Disk {
-    /// Gives back the room of one extent, if more than an eighth of what lives on the disk is dead; whether it was so. What lives
-    /// in the extent is written again elsewhere first. A disk that is short of space frees dead blocks where they lie, which needs no room.
+    /// Compacts one extent if garbage exceeds an eighth of the live data. Returns whether there was work to
+    /// do.
+    ///
+    /// Live blocks are rewritten before the extent is removed. A disk that is low on space punches holes
+    /// instead, which needs no free space. An extent with a damaged block is retried later.
     ///
     /// # Errors
-    /// When the disk is full or broken. An extent with a damaged block stays for now, and others are given back.
+    /// If the disk is full or has failed.
     pub async fn compact(&self) -> Result<bool, WriteError> {
-        let (number, freed) = match (self.unpunched(), self.deadest()) {
+        let (number, result) = match (self.take_punch_candidate(), self.compaction_candidate()) {
             (Some(extent), _) => (extent.number, self.punch(extent).await),
-            (None, Some(extent)) => (extent.number, self.give_back(extent).await),
+            (None, Some(extent)) => (extent.number, self.rewrite_extent(extent).await),
             (None, None) => return Ok(false),
         };
-        match freed {
+        match result {
             Ok(()) => Ok(true),
             Err(CompactError::Write(error)) => Err(error),
             Err(error) => {
                 tracing::error!(%error, extent = number, "could not compact an extent; retrying");
-                self.stuck().insert(number, Instant::now());
+                self.failed_compactions().insert(number, Instant::now());
                 Ok(true)
             }
         }
     }
 
-    /// Writes the summary of one sealed extent that has none, so that the next start is quick; whether there was one. Blocks.
+    /// Writes the summary of one sealed extent that lacks it, to speed up the next start. Returns false if no
+    /// extent does. Performs blocking I/O.
     pub fn summarize(&self) -> bool {
         let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
         let mut sealed = index.extents.values_mut().rev().skip(1);
-        let Some(filled) = sealed.find(|filled| !filled.is_summarized) else { return false };
-        filled.is_summarized = true;
-        let extent = filled.extent.clone();
+        let Some(state) = sealed.find(|state| !state.is_summarized) else { return false };
+        state.is_summarized = true;
+        let extent = state.extent.clone();
         drop(index);
-        if let Err(error) = Summary::scan(&extent).and_then(|summary| summary.store(&self.0.folder, &extent))
-        {
+        if let Err(error) = Summary::scan(&extent).and_then(|summary| summary.store(&self.0.dir, &extent)) {
             tracing::warn!(%error, extent = extent.number, "an extent has no summary; the next start reads all of it");
         }
         true
     }
 
     /// Takes an extent with newly dead blocks, if the disk is short of space.
-    fn unpunched(&self) -> Option<Extent> {
+    fn take_punch_candidate(&self) -> Option<Extent> {
         self.usage().ok().filter(|usage| usage.is_short)?;
         let mut index = self.0.index.write().unwrap_or_else(PoisonError::into_inner);
-        let filled =
-            index.extents.values_mut().find(|filled| filled.dead() >= filled.punched + PUNCHED_PAGES_MIN)?;
-        filled.punched = filled.dead();
-        Some(filled.extent.clone())
+        let state =
+            index.extents.values_mut().find(|state| state.dead() >= state.punched + PUNCHED_PAGES_MIN)?;
+        state.punched = state.dead();
+        Some(state.extent.clone())
     }
 
     async fn punch(&self, extent: Extent) -> Result<(), CompactError> {
-        // From here on, the index knows every block of the extent.
-        self.ask(Job::Seal { extent: extent.number }).await?;
-        let (disk, sealed) = (self.clone(), extent.clone());
-        let punching = tokio::task::spawn_blocking(move || {
+        // Once the extent is sealed, all of its blocks are in the index.
+        self.submit(Job::Seal { extent: extent.number }).await?;
+        let disk = self.clone();
+        let sealed = extent.clone();
+        let task = tokio::task::spawn_blocking(move || {
             let mut is_supported = true;
-            sealed.visit(|at, header| {
-                let place = Place { extent: sealed.number, at, bytes: bytes(header) };
-                // Only what is known to be deleted or moved: the start may have missed a record that can be read now.
-                let is_dead =
-                    |index: &Index| index.is_buried(header.id) && index.place(header.id) != Some(place);
+            sealed.visit(|page, header| {
+                let location = BlockLocation { extent: sealed.number, page, bytes: body_bytes(header) };
+                // Punch only blocks known to be deleted or moved: the startup scan may have missed a record
+                // that is readable now.
+                let is_dead = |index: &Index| {
+                    index.has_dead_records(header.id) && index.location(header.id) != Some(location)
+                };
                 if is_supported && header.kind == Kind::Block && is_dead(&disk.index()) {
-                    is_supported = sealed.punch(at, header)?;
+                    is_supported = sealed.punch(page, header)?;
                 }
                 Ok(())
             })?;
             Ok::<_, io::Error>(is_supported)
         });
-        match punching.await.map_err(|_died| WriteError::Closed)?? {
+        match task.await.map_err(|_join_error| WriteError::Closed)?? {
             true => Ok(()),
-            false => self.give_back(extent).await,
+            false => self.rewrite_extent(extent).await,
         }
     }
 
-    async fn give_back(&self, extent: Extent) -> Result<(), CompactError> {
-        self.ask(Job::Seal { extent: extent.number }).await?;
-        let (disk, kept) = (self.clone(), extent.clone());
-        let taken = tokio::task::spawn_blocking(move || disk.take_stock(&extent));
-        let stock = taken.await.map_err(|_died| WriteError::Closed)??;
-        if kept.is_kept() {
-            return Err(CompactError::Hidden);
+    async fn rewrite_extent(&self, extent: Extent) -> Result<(), CompactError> {
+        self.submit(Job::Seal { extent: extent.number }).await?;
+        let disk = self.clone();
+        let source = extent.clone();
+        let scan = tokio::task::spawn_blocking(move || disk.scan_contents(&extent));
+        let contents = scan.await.map_err(|_join_error| WriteError::Closed)??;
+        if source.is_retained() {
+            return Err(CompactError::UnreadableRecords);
         }
-        let mut damaged = None;
-        for (id, from) in stock.live {
+        let mut read_error = None;
+        for (id, from) in contents.live {
             let disk = self.clone();
             let whole = 0..BLOCK_BYTES_MAX;
             let read = tokio::task::spawn_blocking(move || disk.read(id, whole));
-            let data = match read.await.map_err(|_died| WriteError::Closed)? {
-                // It was deleted since.
+            let data = match read.await.map_err(|_join_error| WriteError::Closed)? {
+                // The block was deleted after the scan.
                 Err(ReadError::Missing(_)) => continue,
                 Err(error) => {
-                    damaged = Some(error);
+                    read_error = Some(error);
                     continue;
                 }
                 Ok(data) => data,
             };
-            self.ask(Job::Move { header: Header::new(Kind::Block, id, &data), data, from }).await?;
+            self.submit(Job::Move { header: Header::new(Kind::Block, id, &data), data, from }).await?;
         }
-        if let Some(error) = damaged {
+        if let Some(error) = read_error {
             return Err(error.into());
         }
         let ids: Vec<_> = {
             let index = self.index();
-            stock.deleted.into_iter().filter(|id| index.is_buried(*id)).collect()
+            contents.deleted.into_iter().filter(|id| index.has_dead_records(*id)).collect()
         };
         if !ids.is_empty() {
-            self.ask(Job::StayDeleted { ids }).await?;
+            self.submit(Job::MoveTombstones { ids }).await?;
         }
-        self.ask(Job::Remove { extent: stock.extent, dead: stock.records, is_damaged: stock.is_damaged })
-            .await?;
+        self.submit(Job::Remove {
+            extent: contents.extent,
+            dead: contents.records,
+            is_damaged: contents.is_damaged,
+        })
+        .await?;
         Ok(())
     }
 
-    /// Extents that are left alone, because something in them cannot be read.
-    fn stuck(&self) -> MutexGuard<'_, HashMap<u32, Instant>> {
-        let mut stuck = self.0.stuck.lock().unwrap_or_else(PoisonError::into_inner);
-        stuck.retain(|_, since| since.elapsed() < STUCK);
-        stuck
+    /// Returns the extents to skip because of a recent read error.
+    fn failed_compactions(&self) -> MutexGuard<'_, HashMap<u32, Instant>> {
+        let mut failures = self.0.failed_compactions.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.retain(|_, since| since.elapsed() < RETRY_DELAY);
+        failures
     }
 
-    /// The extent that gives back most for what has to be written again, once so much is dead that it is worth it.
-    fn deadest(&self) -> Option<Extent> {
-        let (stuck, index) = (self.stuck(), self.index());
-        let small = u64::from(self.0.extent_room / SMALL_SHARE);
-        let dead = |filled: &Filled| u64::from(filled.dead());
-        let (all, live) = index
-            .extents
-            .values()
-            .fold((0, 0), |(all, live), filled| (all + dead(filled), live + u64::from(filled.live)));
-        if all <= live / DEAD_SHARE + small {
+    /// Returns the extent with the highest garbage ratio, if the disk has enough garbage to justify
+    /// compaction.
+    fn compaction_candidate(&self) -> Option<Extent> {
+        let failures = self.failed_compactions();
+        let index = self.index();
+        let slack = u64::from(self.0.extent_pages_max / SLACK_DIVISOR);
+        let dead_pages = |state: &ExtentState| u64::from(state.dead());
+        let garbage: u64 = index.extents.values().map(dead_pages).sum();
+        let live: u64 = index.extents.values().map(|state| u64::from(state.live)).sum();
+        if garbage <= live / GARBAGE_DIVISOR + slack {
             return None;
         }
-        let is_left = |filled: &Filled| stuck.contains_key(&filled.extent.number) || filled.extent.is_kept();
-        let is_worth_it = |filled: &&Filled| dead(filled) > small / 2 && !is_left(filled);
-        let worth = index.extents.values().filter(is_worth_it);
-        let deadest = worth.max_by_key(|filled| dead(filled) * 1_000 / u64::from(filled.end.max(1)));
-        deadest.map(|filled| filled.extent.clone())
+        let is_skipped =
+            |state: &ExtentState| failures.contains_key(&state.extent.number) || state.extent.is_retained();
+        let is_candidate = |state: &&ExtentState| dead_pages(state) > slack / 2 && !is_skipped(state);
+        let candidates = index.extents.values().filter(is_candidate);
+        let best = candidates.max_by_key(|state| dead_pages(state) * 1_000 / u64::from(state.end.max(1)));
+        best.map(|state| state.extent.clone())
     }
 
-    /// What is in an extent.
-    fn take_stock(&self, extent: &Extent) -> io::Result<Stock> {
+    fn scan_contents(&self, extent: &Extent) -> io::Result<ExtentContents> {
         let Summary { entries, end, gaps } = Summary::scan(extent)?;
-        let is_damaged =
-            gaps > 0 || !extent::is_blank_from(&extent::path(&self.0.folder, extent.number), end)?;
-        let mut stock = Stock { extent: extent.number, is_damaged, ..Stock::default() };
-        for Entry { id, at, bytes } in entries {
-            let place = Place { extent: extent.number, at, bytes };
-            if self.index().place(id) == Some(place) {
-                stock.live.push((id, place));
+        let is_damaged = gaps > 0 || !extent::is_zeroed_from(&extent::path(&self.0.dir, extent.number), end)?;
+        let mut contents = ExtentContents { extent: extent.number, is_damaged, ..ExtentContents::default() };
+        for Entry { id, page, bytes } in entries {
+            let location = BlockLocation { extent: extent.number, page, bytes };
+            if self.index().location(id) == Some(location) {
+                contents.live.push((id, location));
             }
-            if bytes == 0 { &mut stock.deleted } else { &mut stock.records }.push(id);
+            if bytes == 0 {
+                contents.deleted.push(id);
+            } else {
+                contents.records.push(id);
+            }
         }
-        Ok(stock)
+        Ok(contents)
     }
 }
 
-/// What is in an extent that is to go.
+/// The contents of an extent that is being compacted.
 #[derive(Debug, Default)]
-struct Stock {
+struct ExtentContents {
     extent: u32,
-    /// Some of its content is not recognized.
+    /// Whether the extent has unrecognized content.
     is_damaged: bool,
-    live: Vec<(BlockId, Place)>,
-    /// Blocks of all its records, dead or alive.
+    live: Vec<(BlockId, BlockLocation)>,
+    /// The ID of every block record, live or dead.
     records: Vec<BlockId>,
-    /// Blocks of which it says that they were deleted.
+    /// The blocks that the extent's tombstones delete.
     deleted: Vec<BlockId>,
 }
 
-/// Why an extent was not given back.
+/// An error while compacting an extent.
 #[derive(Debug, thiserror::Error)]
 enum CompactError {
-    /// A block in it cannot be read.
+    /// A block cannot be read.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// What lives in it cannot be written elsewhere.
+    /// The live blocks cannot be rewritten.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// There may be blocks of which nobody knows.
+    /// The extent may hold blocks that are not in the index.
     #[error("some records cannot be read")]
-    Hidden,
+    UnreadableRecords,
     /// The extent cannot be read.
     #[error("the extent cannot be read")]
     Io(#[from] io::Error),

@@ -1,4 +1,4 @@
-//! Opens a disk: claims its folder, and reads what is in it.
+//! Opens a disk: locks its directory and rebuilds the index.
 
 use std::{
     fs::{self, File},
@@ -8,62 +8,63 @@ use std::{
 
 use nix::fcntl::{Flock, FlockArg};
 
-use super::bytes;
+use super::body_bytes;
 use crate::{
     BlockId, DiskId, OpenError,
     extent::{self, Extent},
-    index::{Filled, Index, Place},
+    index::{BlockLocation, ExtentState, Index},
     summary::{Entry, Summary},
-    writer::{UNSYNCED_MAX, sync_folder},
+    writer::{UNSYNCED_PAGES_MAX, sync_dir},
 };
 
-pub(super) fn claim(folder: &Path) -> Result<Flock<File>, OpenError> {
-    let path = folder.join("lock");
+pub(super) fn lock_dir(dir: &Path) -> Result<Flock<File>, OpenError> {
+    let path = dir.join("lock");
     let file = File::create(&path).map_err(|source| OpenError::Io { path, source })?;
     Flock::lock(file, FlockArg::LockExclusiveNonblock)
-        .map_err(|_held| OpenError::InUse { path: folder.to_owned() })
+        .map_err(|_held| OpenError::InUse { path: dir.to_owned() })
 }
 
-/// The id in the folder, made when there is none.
-pub(super) fn own_id(folder: &Path) -> io::Result<DiskId> {
-    let path = folder.join("id");
+pub(super) fn load_or_create_id(dir: &Path) -> io::Result<DiskId> {
+    let path = dir.join("id");
     match fs::read(&path) {
-        Ok(found) => {
-            let id = found.try_into().map_err(|_wrong| io::Error::other("the file `id` is damaged"))?;
+        Ok(contents) => {
+            let id = contents.try_into().map_err(|_contents| io::Error::other("the file `id` is damaged"))?;
             Ok(DiskId(id))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let (id, unfinished) = (rand::random(), folder.join("id.unfinished"));
-            fs::write(&unfinished, id)?;
-            File::open(&unfinished)?.sync_all()?;
-            fs::rename(&unfinished, &path)?;
-            sync_folder(folder)?;
+            let id = rand::random();
+            let temp_path = dir.join("id.unfinished");
+            fs::write(&temp_path, id)?;
+            File::open(&temp_path)?.sync_all()?;
+            fs::rename(&temp_path, &path)?;
+            sync_dir(dir)?;
             Ok(DiskId(id))
         }
         Err(error) => Err(error),
     }
 }
 
-/// Reads what is on the disk, in the order in which it was written.
-pub(super) fn read(folder: &Path) -> Result<Index, OpenError> {
-    let failed = |source| OpenError::Io { path: folder.to_owned(), source };
-    let (mut numbers, mut index) = (Vec::new(), Index::default());
-    for entry in fs::read_dir(folder).map_err(failed)? {
-        let path = entry.map_err(failed)?.path();
-        numbers.extend(extent::number_of(&path));
+/// Builds the index by replaying the extents in write order.
+pub(super) fn load_index(dir: &Path) -> Result<Index, OpenError> {
+    let io_error = |source| OpenError::Io { path: dir.to_owned(), source };
+    let mut numbers = Vec::new();
+    let mut index = Index::default();
+    for entry in fs::read_dir(dir).map_err(io_error)? {
+        let path = entry.map_err(io_error)?.path();
+        numbers.extend(extent::number_from_path(&path));
         if path.extension().is_some_and(|extension| extension == "damaged") {
             index.damaged_files.push(path);
         }
     }
     numbers.sort_unstable();
     for number in numbers {
-        let path = extent::path(folder, number);
-        let failed = |source| OpenError::Io { path: path.clone(), source };
-        match Extent::open(folder, number)? {
-            Some(extent) => read_extent(&mut index, folder, &extent).map_err(failed)?,
-            None if extent::is_blank_from(&path, 0).map_err(failed)? => {
+        let path = extent::path(dir, number);
+        let io_error = |source| OpenError::Io { path: path.clone(), source };
+        match Extent::open(dir, number)? {
+            Some(extent) => read_extent(&mut index, dir, &extent).map_err(io_error)?,
+            None if extent::is_zeroed_from(&path, 0).map_err(io_error)? => {
                 tracing::warn!(file = %path.display(), "an extent has nothing but zeros, and is removed");
-                fs::remove_file(&path).map_err(failed)?;
+                fs::remove_file(&path).map_err(io_error)?;
             }
             None => {
                 tracing::error!(file = %path.display(), "an extent cannot be read; keeping its file");
@@ -74,14 +75,17 @@ pub(super) fn read(folder: &Path) -> Result<Index, OpenError> {
     Ok(index)
 }
 
-/// Blocks whose writing was cut off, at the end of all: nobody has been told that they are there.
-pub(super) fn unfinished(index: &Index) -> io::Result<Vec<BlockId>> {
+/// Finds partly written blocks at the end of the last extent. Those writes were never acknowledged.
+pub(super) fn find_torn_blocks(index: &Index) -> io::Result<Vec<BlockId>> {
     let mut ids = Vec::new();
-    let Some(last) = index.extents.values().rev().find(|filled| filled.end > 1) else { return Ok(ids) };
-    let synced = last.end.saturating_sub(UNSYNCED_MAX);
-    last.extent.visit(|at, header| {
-        let place = Place { extent: last.extent.number, at, bytes: bytes(header) };
-        if at >= synced && index.place(header.id) == Some(place) && last.extent.is_unfinished(at, header) {
+    let Some(last) = index.extents.values().rev().find(|state| state.end > 1) else { return Ok(ids) };
+    let synced_end = last.end.saturating_sub(UNSYNCED_PAGES_MAX);
+    last.extent.visit(|page, header| {
+        let location = BlockLocation { extent: last.extent.number, page, bytes: body_bytes(header) };
+        if page >= synced_end
+            && index.location(header.id) == Some(location)
+            && last.extent.is_torn(page, header)
+        {
             ids.push(header.id);
         }
         Ok(())
@@ -89,30 +93,33 @@ pub(super) fn unfinished(index: &Index) -> io::Result<Vec<BlockId>> {
     Ok(ids)
 }
 
-fn read_extent(index: &mut Index, folder: &Path, extent: &Extent) -> io::Result<()> {
-    let (number, stored) = (extent.number, Summary::load(folder, extent));
+fn read_extent(index: &mut Index, dir: &Path, extent: &Extent) -> io::Result<()> {
+    let number = extent.number;
+    let stored = Summary::load(dir, extent);
     let is_summarized = stored.is_some();
     let Summary { entries, end, gaps } = stored.map_or_else(|| Summary::scan(extent), Ok)?;
-    index.extents.insert(number, Filled { end, is_summarized, ..Filled::empty(extent.clone()) });
-    let is_unfinished =
-        |at| Ok::<_, io::Error>(extent.header(at)?.is_none_or(|header| extent.is_unfinished(at, &header)));
-    for record in entries.chunk_by(|one, next| one.at == next.at) {
+    index.extents.insert(number, ExtentState { end, is_summarized, ..ExtentState::empty(extent.clone()) });
+    let is_torn =
+        |page| Ok::<_, io::Error>(extent.header(page)?.is_none_or(|header| extent.is_torn(page, &header)));
+    for record in entries.chunk_by(|entry, next| entry.page == next.page) {
         match record[0] {
             Entry { bytes: 0, .. } => {
-                index.note(number, record.len());
+                index.add_tombstones(number, record.len());
                 record.iter().for_each(|entry| index.delete(entry.id));
             }
-            // Where there is the block already, it was being written again.
-            Entry { id, at, .. } if index.place(id).is_some() && is_unfinished(at)? => index.pass_over(id),
-            Entry { id, at, bytes } => index.put(id, Place { extent: number, at, bytes }),
+            // A torn rewrite must not replace the existing copy of the block.
+            Entry { id, page, .. } if index.location(id).is_some() && is_torn(page)? => {
+                index.add_dead_record(id)
+            }
+            Entry { id, page, bytes } => index.put(id, BlockLocation { extent: number, page, bytes }),
         }
     }
     if gaps > 0 {
         tracing::error!(extent = number, gaps, "records of an extent are damaged");
     }
-    // A process that was killed leaves the room that it had set aside. What cannot be read stays.
-    if !is_summarized && extent::is_blank_from(&extent::path(folder, number), end)? {
-        extent.cut(end)?;
+    // Release the space that a killed process had preallocated. Unreadable content is kept.
+    if !is_summarized && extent::is_zeroed_from(&extent::path(dir, number), end)? {
+        extent.truncate(end)?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! A disk with bad sectors.
+//! Tests with simulated bad sectors.
 
 use std::cell::Cell;
 
@@ -9,34 +9,34 @@ use super::*;
 use crate::{DataId, Disk, Options};
 
 thread_local! {
-    /// Where the disk cannot be read on this thread: from and to.
+    /// The start and end of the unreadable byte range on this thread.
     static BAD: Cell<(u64, u64)> = const { Cell::new((0, 0)) };
 }
 
-/// Fails like a disk where it has a bad sector.
-pub(super) fn pass_sectors(from: u64, bytes: usize) -> io::Result<()> {
+/// Returns `EIO` if the read overlaps the bad range.
+pub(super) fn inject_bad_sector(offset: u64, bytes: usize) -> io::Result<()> {
     let (start, end) = BAD.get();
-    let is_bad = from < end && from + bytes as u64 > start;
+    let is_bad = offset < end && offset + bytes as u64 > start;
     if is_bad { Err(Errno::EIO.into()) } else { Ok(()) }
 }
 
 #[tokio::test]
-async fn bad_sector_costs_no_more_than_its_record_and_that_not_for_good() {
-    let folder = TempDir::new().unwrap();
-    let open = || Disk::open(folder.path(), &Options { extent_bytes: 1 << 20, free_bytes_min: 0 }).unwrap();
+async fn bad_sector_hides_only_its_record_until_readable() {
+    let dir = TempDir::new().unwrap();
+    let open = || Disk::open(dir.path(), &Options { extent_bytes: 1 << 20, free_bytes_min: 0 }).unwrap();
     let block = |index| BlockId { data: DataId([1; 16]), index };
     let disk = open();
     for index in 1..=3 {
         disk.write(block(index), vec![7_u8; 150_000].into()).await.unwrap();
     }
     drop(disk);
-    // The beginning of the extent, and then the heads of the last record and of the second.
-    for (page, there) in [(0, vec![1, 2, 3]), (75, vec![1, 2]), (38, vec![1, 3])] {
+    // The file header, then the headers of the last and the second record.
+    for (page, expected) in [(0, vec![1, 2, 3]), (75, vec![1, 2]), (38, vec![1, 3])] {
         BAD.set((page * ALIGN, page * ALIGN + 512));
         let disk = open();
-        let found: Vec<_> = disk.blocks(None, 10).iter().map(|block| block.index).collect();
-        assert_eq!(found, there, "page {page}");
-        assert!(there.iter().all(|index| disk.read(block(*index), 0..usize::MAX).is_ok()), "page {page}");
+        let actual: Vec<_> = disk.blocks(None, 10).iter().map(|block| block.index).collect();
+        assert_eq!(actual, expected, "page {page}");
+        assert!(expected.iter().all(|index| disk.read(block(*index), 0..usize::MAX).is_ok()), "page {page}");
     }
     let disk = open();
     disk.delete(vec![block(1), block(3)]).await.unwrap();
