@@ -1,5 +1,5 @@
-//! The function at the heart of MD5 (RFC 1321 §3.4), for one stream or for many: a [`Word`] is a number of one stream, or one
-//! of each stream.
+//! The MD5 compression function (RFC 1321 §3.4). It is generic over [`Word`]: a `u32` for one stream, or a
+//! SIMD vector for many.
 
 use crate::BLOCK_BYTES;
 
@@ -79,27 +79,28 @@ const SINES: [[u32; 16]; 4] = [
     ],
 ];
 
-/// By how much each of four steps turns its sum.
-const TURNS: [[u32; 4]; 4] = [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]];
+/// The rotation amounts of each round, which repeat every four steps.
+const ROTATIONS: [[u32; 4]; 4] = [[7, 12, 17, 22], [5, 9, 14, 20], [4, 11, 16, 23], [6, 10, 15, 21]];
 
-/// Which word of the block a step takes: so many times its number, and so many more, modulo 16.
-const ORDER: [(usize, usize); 4] = [(1, 0), (5, 1), (3, 5), (7, 0)];
+/// `(stride, offset)` for each round: a step reads word `(stride * step + offset) % 16`.
+const WORD_ORDER: [(usize, usize); 4] = [(1, 0), (5, 1), (3, 5), (7, 0)];
 
 /// 32 bits of each stream.
 pub(crate) trait Word: Copy {
-    fn all(value: u32) -> Self;
+    fn splat(value: u32) -> Self;
     fn plus(self, other: Self) -> Self;
     fn and(self, other: Self) -> Self;
     fn or(self, other: Self) -> Self;
     fn xor(self, other: Self) -> Self;
-    fn turned_left(self, bits: u32) -> Self;
+    fn rotl(self, bits: u32) -> Self;
 
-    /// The same value, computed before whatever follows. Compilers would add constants last, and so lengthen what each step waits for.
-    fn ready(self) -> Self;
+    /// An optimization barrier. Without it, compilers add constants last, which lengthens the dependency
+    /// chain between steps.
+    fn barrier(self) -> Self;
 }
 
 impl Word for u32 {
-    fn all(value: u32) -> Self {
+    fn splat(value: u32) -> Self {
         value
     }
 
@@ -119,20 +120,20 @@ impl Word for u32 {
         self ^ other
     }
 
-    fn turned_left(self, bits: u32) -> Self {
+    fn rotl(self, bits: u32) -> Self {
         self.rotate_left(bits)
     }
 
-    fn ready(self) -> Self {
+    fn barrier(self) -> Self {
         #[cfg(target_arch = "x86_64")]
-        return crate::x86::ready_one(self);
+        return crate::x86::barrier_scalar(self);
         #[cfg(not(target_arch = "x86_64"))]
         self
     }
 }
 
 /// Hashes a block of one stream.
-pub(crate) fn one(state: &mut [u32; 4], block: &[u8; BLOCK_BYTES]) {
+pub(crate) fn scalar(state: &mut [u32; 4], block: &[u8; BLOCK_BYTES]) {
     let mut words = [0; 16];
     for (word, bytes) in words.iter_mut().zip(block.as_chunks::<4>().0) {
         *word = u32::from_le_bytes(*bytes);
@@ -140,40 +141,42 @@ pub(crate) fn one(state: &mut [u32; 4], block: &[u8; BLOCK_BYTES]) {
     compress(state, &words);
 }
 
-/// Hashes a block of each stream. All of it becomes part of its caller, which is compiled for some instructions.
+/// Hashes one block of each stream. Always inlined, so that it is compiled with the caller's target features.
 #[inline(always)]
 pub(crate) fn compress<W: Word>(state: &mut [W; 4], words: &[W; 16]) {
-    let before = *state;
+    let initial = *state;
     round::<W, 0>(state, words);
     round::<W, 1>(state, words);
     round::<W, 2>(state, words);
     round::<W, 3>(state, words);
-    for (word, before) in state.iter_mut().zip(before) {
-        *word = word.plus(before);
+    for (word, initial) in state.iter_mut().zip(initial) {
+        *word = word.plus(initial);
     }
 }
 
 #[inline(always)]
 fn round<W: Word, const ROUND: usize>(state: &mut [W; 4], words: &[W; 16]) {
-    let (times, more) = ORDER[ROUND];
-    for four in (0..16).step_by(4) {
-        for (at, bits) in TURNS[ROUND].into_iter().enumerate() {
-            let (step, [a, b, c, d]) = (four + at, *state);
-            let sum = a.plus(words[(times * step + more) % 16]).plus(W::all(SINES[ROUND][step]));
-            *state = [d, b.plus(mixed::<W, ROUND>(sum, b, c, d).turned_left(bits)), b, c];
+    let (stride, offset) = WORD_ORDER[ROUND];
+    for first_step in (0..16).step_by(4) {
+        for (index, bits) in ROTATIONS[ROUND].into_iter().enumerate() {
+            let step = first_step + index;
+            let [a, b, c, d] = *state;
+            let sum = a.plus(words[(stride * step + offset) % 16]).plus(W::splat(SINES[ROUND][step]));
+            *state = [d, b.plus(add_round_function::<W, ROUND>(sum, b, c, d).rotl(bits)), b, c];
         }
     }
 }
 
-/// A sum plus F, G, H or I of the RFC. `b` is the outcome of the step before, so all that can do without it comes first.
+/// Adds the RFC's F, G, H or I to `sum`. `b` is the previous step's result, so terms that do not depend on it
+/// are computed first.
 #[inline(always)]
-fn mixed<W: Word, const ROUND: usize>(sum: W, b: W, c: W, d: W) -> W {
-    let not_d = d.xor(W::all(u32::MAX));
+fn add_round_function<W: Word, const ROUND: usize>(sum: W, b: W, c: W, d: W) -> W {
+    let not_d = d.xor(W::splat(u32::MAX));
     match ROUND {
-        0 => sum.ready().plus(d.xor(b.and(c.xor(d)))),
+        0 => sum.barrier().plus(d.xor(b.and(c.xor(d)))),
         // The two halves of G have no bit in common.
-        1 => sum.plus(c.and(not_d)).ready().plus(b.and(d)),
-        2 => sum.ready().plus(b.xor(c.xor(d).ready())),
-        _ => sum.ready().plus(c.xor(b.or(not_d))),
+        1 => sum.plus(c.and(not_d)).barrier().plus(b.and(d)),
+        2 => sum.barrier().plus(b.xor(c.xor(d).barrier())),
+        _ => sum.barrier().plus(c.xor(b.or(not_d))),
     }
 }

@@ -1,33 +1,33 @@
-//! Held against the `md-5` crate: streams of any length, in pieces of any length, beside any number of others.
+//! Compares digests with the `md-5` crate for random stream counts, lengths and chunk sizes.
 #![expect(clippy::unwrap_used, reason = "a failing test panics")]
 
 use lightningstor_md5::{LANES, Md5, Piece, update};
-use md5::{Digest as _, Md5 as Other};
+use md5::{Digest as _, Md5 as ReferenceMd5};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-/// `piece_bytes` are the lengths that pieces may have.
+/// `piece_bytes` is the range of chunk sizes.
 fn check(seed: u64, streams: usize, bytes_max: usize, piece_bytes: std::ops::Range<usize>) {
-    let dice = &mut StdRng::seed_from_u64(seed);
-    let data: Vec<Vec<u8>> = (0..streams)
-        .map(|_| (0..dice.random_range(0..=bytes_max)).map(|_| dice.random()).collect())
-        .collect();
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let data: Vec<Vec<u8>> =
+        (0..streams).map(|_| (0..rng.random_range(0..=bytes_max)).map(|_| rng.random()).collect()).collect();
     let mut hashes = vec![Md5::default(); streams];
     let mut rest: Vec<&[u8]> = data.iter().map(Vec::as_slice).collect();
     while rest.iter().any(|rest| !rest.is_empty()) {
         let mut pieces = Vec::new();
-        for (of, rest) in hashes.iter_mut().zip(&mut rest) {
-            let data = rest.split_off(..rest.len().min(dice.random_range(piece_bytes.clone()))).unwrap();
-            pieces.push(Piece { of, data });
+        for (hasher, rest) in hashes.iter_mut().zip(&mut rest) {
+            let length = rest.len().min(rng.random_range(piece_bytes.clone()));
+            let data = rest.split_off(..length).unwrap();
+            pieces.push(Piece { of: hasher, data });
         }
         update(&mut pieces);
     }
     for (hash, data) in hashes.into_iter().zip(&data) {
-        assert_eq!(hash.finish()[..], Other::digest(data)[..], "seed {seed}, {} bytes", data.len());
+        assert_eq!(hash.finish()[..], ReferenceMd5::digest(data)[..], "seed {seed}, {} bytes", data.len());
     }
 }
 
 #[test]
-fn hashes_are_those_of_md5_whatever_the_pieces() {
+fn digest_matches_reference_for_any_chunking() {
     for (seed, streams) in (0..200).zip((1..=2 * LANES + 1).cycle()) {
         check(seed, streams, 700, 0..200);
     }
@@ -35,13 +35,12 @@ fn hashes_are_those_of_md5_whatever_the_pieces() {
     check(1001, 1, 100_000, 1..40_000);
 }
 
-/// Where the length and the padding meet the ends of blocks.
 #[test]
-fn every_length_around_a_block_is_padded_as_it_must_be() {
+fn padding_is_correct_around_block_boundaries() {
     for length in 0..=200 {
         let data = vec![7; length];
         let mut hash = Md5::default();
         update(&mut [Piece { of: &mut hash, data: &data }]);
-        assert_eq!(hash.finish()[..], Other::digest(&data)[..], "{length} bytes");
+        assert_eq!(hash.finish()[..], ReferenceMd5::digest(&data)[..], "{length} bytes");
     }
 }
