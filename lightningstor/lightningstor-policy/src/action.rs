@@ -1,15 +1,15 @@
-//! S3's policy actions ("Actions defined by Amazon S3" in the service authorization reference). Unsupported ones are accepted too,
-//! because policies written for AWS name them.
+//! S3's policy actions ("Actions defined by Amazon S3" in the service authorization reference). Unsupported
+//! ones are accepted too, because policies written for AWS name them.
 
 use crate::{
-    error::{Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind},
     json::Json,
-    question::{Question, Steps},
+    question::{Evaluation, StepBudget},
     resource::Resources,
     wildcard::{self, Case, Symbol},
 };
 
-const ON_BUCKETS: [&str; 62] = [
+const BUCKET_ACTIONS: [&str; 62] = [
     "AllowVendedLogDeliveryForResource",
     "CreateBucket",
     "CreateBucketMetadataTableConfiguration",
@@ -74,7 +74,7 @@ const ON_BUCKETS: [&str; 62] = [
     "UpdateBucketMetadataJournalTableConfiguration",
 ];
 
-const ON_OBJECTS: [&str; 44] = [
+const OBJECT_ACTIONS: [&str; 44] = [
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "DeleteObject",
@@ -123,57 +123,63 @@ const ON_OBJECTS: [&str; 44] = [
 
 #[derive(Debug, Clone)]
 pub(crate) struct Actions {
-    is_not: bool,
-    named: Vec<Action>,
+    is_negated: bool,
+    actions: Vec<Action>,
 }
 
 #[derive(Debug, Clone)]
 struct Action {
     text: String,
-    /// Of the name behind `s3:`.
+    /// The pattern for the name after `s3:`.
     pattern: Vec<Symbol>,
 }
 
 impl Actions {
-    pub(crate) fn parse(json: &Json, is_not: bool) -> Result<Self, PolicyError> {
-        let read = |text: &str| Action::parse(text).ok_or_else(|| Fault::Action { found: text.to_owned() });
-        let named = json.some(|json| Ok(read(json.text()?)?))?;
-        Ok(Self { is_not, named })
-    }
-
-    pub(crate) fn include(&self, question: &Question<'_>) -> bool {
-        let name = name(question.request.action).unwrap_or_default();
-        self.named.iter().any(|action| action.is(name, &question.steps)) != self.is_not
-    }
-
-    /// An action that none of the resources can have, which is always a mistake.
-    pub(crate) fn idle(&self, resources: &Resources) -> Option<&str> {
-        let is_idle = |action: &&Action| {
-            !(resources.may_be_bucket() && action.is_one_of(&ON_BUCKETS)
-                || resources.may_be_objects() && action.is_one_of(&ON_OBJECTS))
+    pub(crate) fn parse(json: &Json, is_negated: bool) -> Result<Self, PolicyError> {
+        let parse_action = |text: &str| {
+            Action::parse(text).ok_or_else(|| PolicyErrorKind::Action { found: text.to_owned() })
         };
-        self.named.iter().filter(|_| !self.is_not).find(is_idle).map(|action| action.text.as_str())
+        let actions = json.parse_nonempty(|json| Ok(parse_action(json.text()?)?))?;
+        Ok(Self { is_negated, actions })
+    }
+
+    pub(crate) fn matches(&self, evaluation: &Evaluation<'_>) -> bool {
+        let name = action_name(evaluation.request.action).unwrap_or_default();
+        self.actions.iter().any(|action| action.matches(name, &evaluation.budget)) != self.is_negated
+    }
+
+    /// Finds an action that applies to none of the resources, which is always a mistake.
+    pub(crate) fn find_inapplicable(&self, resources: &Resources) -> Option<&str> {
+        let is_inapplicable = |action: &&Action| {
+            !(resources.may_be_bucket() && action.matches_any(&BUCKET_ACTIONS)
+                || resources.may_be_objects() && action.matches_any(&OBJECT_ACTIONS))
+        };
+        self.actions
+            .iter()
+            .filter(|_| !self.is_negated)
+            .find(is_inapplicable)
+            .map(|action| action.text.as_str())
     }
 }
 
 impl Action {
     fn parse(text: &str) -> Option<Self> {
-        let name = if text == "*" { text } else { name(text)? };
+        let name = if text == "*" { text } else { action_name(text)? };
         let action = Self { text: text.to_owned(), pattern: name.chars().map(Symbol::from).collect() };
-        (action.is_one_of(&ON_BUCKETS) || action.is_one_of(&ON_OBJECTS)).then_some(action)
+        (action.matches_any(&BUCKET_ACTIONS) || action.matches_any(&OBJECT_ACTIONS)).then_some(action)
     }
 
-    fn is(&self, name: &str, steps: &Steps) -> bool {
-        wildcard::fits(&self.pattern, name, Case::Ignored, steps)
+    fn matches(&self, name: &str, budget: &StepBudget) -> bool {
+        wildcard::matches(&self.pattern, name, Case::Insensitive, budget)
     }
 
-    fn is_one_of(&self, names: &[&str]) -> bool {
-        names.iter().any(|name| self.is(name, &Steps::default()))
+    fn matches_any(&self, names: &[&str]) -> bool {
+        names.iter().any(|name| self.matches(name, &StepBudget::default()))
     }
 }
 
-/// What stands behind `s3:`.
-fn name(action: &str) -> Option<&str> {
+/// Strips the `s3:` prefix.
+fn action_name(action: &str) -> Option<&str> {
     let (service, name) = action.split_once(':')?;
     service.eq_ignore_ascii_case("s3").then_some(name)
 }

@@ -1,30 +1,30 @@
-//! Conditions: what must be so of a request beside who wants what ("IAM JSON policy elements: Condition" in the IAM user guide).
+//! The `Condition` element ("IAM JSON policy elements: Condition" in the IAM user guide).
 
 use crate::{
-    error::{At as _, Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind, WithPath as _},
     json::Json,
     key,
-    operator::{Comparison, Operator, Set},
+    operator::{Comparison, Operator, SetQualifier},
     policy::Version,
-    question::Question,
+    question::Evaluation,
     value::Value,
 };
 
-/// One key of one operator. Any of the values will do; of negated operators, none.
+/// One operator applied to one key. Any of the values must match, or none if the operator is negated.
 #[derive(Debug, Clone)]
 pub(crate) struct Condition {
-    /// In lower case.
+    /// The condition key, in lower case.
     pub(crate) key: String,
     pub(crate) operator: Operator,
     pub(crate) values: Vec<Value>,
 }
 
 impl Condition {
-    /// Reads the element `Condition`. All that comes out of it must hold.
+    /// Parses a `Condition` element into conditions that must all hold.
     pub(crate) fn parse_all(json: &Json, version: Version) -> Result<Vec<Self>, PolicyError> {
         let mut conditions = Vec::new();
         for (name, keys) in json.object()?.entries() {
-            let operator = Operator::parse(name).ok_or(Fault::Operator).at(name)?;
+            let operator = Operator::parse(name).ok_or(PolicyErrorKind::Operator).at(name)?;
             for (key, values) in keys.object().at(name)?.entries() {
                 conditions.push(Self::parse(operator, key, values, version).at(key).at(name)?);
             }
@@ -33,26 +33,26 @@ impl Condition {
     }
 
     fn parse(operator: Operator, key: &str, values: &Json, version: Version) -> Result<Self, PolicyError> {
-        let key = key::parse(key).ok_or(Fault::Key)?;
-        let read = |json: &Json| Ok(Value::parse(json.value()?, operator.comparison, version)?);
-        Ok(Self { key, operator, values: values.each(read)? })
+        let key = key::parse(key).ok_or(PolicyErrorKind::Key)?;
+        let parse_value = |json: &Json| Ok(Value::parse(json.value()?, operator.comparison, version)?);
+        Ok(Self { key, operator, values: values.parse_each(parse_value)? })
     }
 
-    pub(crate) fn holds(&self, question: &Question<'_>) -> bool {
-        let mut found = question.request.values(&self.key);
+    pub(crate) fn holds(&self, evaluation: &Evaluation<'_>) -> bool {
+        let mut actual = evaluation.request.values(&self.key);
         if let Comparison::Absence = self.operator.comparison {
-            found = vec![found.is_empty().to_string()].into();
+            actual = vec![actual.is_empty().to_string()].into();
         }
-        let is_right = |found: &String| {
-            self.values.iter().any(|value| value.fits(found, question)) != self.operator.is_negated
+        let satisfies = |actual: &String| {
+            self.values.iter().any(|value| value.matches(actual, evaluation)) != self.operator.is_negated
         };
-        // Of an absent key, all values are right and none is: that is what AWS documents for each of these.
+        // For an absent key, `all` is true and `any` is false, which is what AWS documents for each case.
         match self.operator.set {
-            _ if found.is_empty() && self.operator.if_exists => true,
-            Some(Set::All) => found.iter().all(is_right),
-            Some(Set::Any) => found.iter().any(is_right),
-            None if self.operator.is_negated => found.iter().all(is_right),
-            None => found.iter().any(is_right),
+            _ if actual.is_empty() && self.operator.if_exists => true,
+            Some(SetQualifier::All) => actual.iter().all(satisfies),
+            Some(SetQualifier::Any) => actual.iter().any(satisfies),
+            None if self.operator.is_negated => actual.iter().all(satisfies),
+            None => actual.iter().any(satisfies),
         }
     }
 }

@@ -4,18 +4,18 @@ use std::fmt::Display;
 
 use crate::policy::{POLICY_BYTES_MAX, TEXT_BYTES_MAX};
 
-/// A text that is no policy of this bucket, which S3 calls `MalformedPolicy`. It prints as one sentence, for whoever wrote the text.
+/// An invalid bucket policy (S3's `MalformedPolicy`). It displays as one sentence for the policy's author.
 #[derive(Debug, thiserror::Error)]
 #[error("{} {fault}", if place.is_empty() { "the policy" } else { place.as_str() })]
 pub struct PolicyError {
-    /// The way to it, as in `Statement[0].Action[1]`; empty for the whole text.
+    /// The path of the invalid element, such as `Statement[0].Action[1]`. Empty for the whole document.
     place: String,
-    fault: Fault,
+    fault: PolicyErrorKind,
 }
 
-/// What is wrong with a place. Each reads on from the place's name.
+/// The problem with an element. Each message continues a sentence that starts with the element's path.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub(crate) enum PolicyErrorKind {
     #[error("has more than {POLICY_BYTES_MAX} bytes, or with its white space more than {TEXT_BYTES_MAX}")]
     Size,
     #[error("cannot be read: {0}")]
@@ -29,7 +29,7 @@ pub(crate) enum Fault {
     #[error("is unknown; expected {}", .known.join(", "))]
     Unknown { known: &'static [&'static str] },
     #[error("cannot be combined with {other}")]
-    Both { other: &'static str },
+    Conflicting { other: &'static str },
     #[error("is {found:?}; write \"2012-10-17\"")]
     Version { found: String },
     #[error("is {found:?}; write \"Allow\" or \"Deny\"")]
@@ -39,13 +39,13 @@ pub(crate) enum Fault {
     )]
     Principal { found: String },
     #[error("would allow everyone else; list the allowed callers in Principal")]
-    AllOthers,
+    AllowWithNotPrincipal,
     #[error("is {found:?}, which is not a bucket or object action; write one such as \"s3:GetObject\"")]
     Action { found: String },
     #[error(
         "contains {action:?}, which applies to none of the resources; buckets are named without a slash, their objects with one"
     )]
-    Idle { action: String },
+    InapplicableAction { action: String },
     #[error(
         "is {found:?}; write \"arn:aws:s3:::{bucket}\" for the bucket, or \"arn:aws:s3:::{bucket}/*\" for its objects"
     )]
@@ -62,24 +62,24 @@ pub(crate) enum Fault {
     Variable { found: String },
 }
 
-impl From<Fault> for PolicyError {
-    fn from(fault: Fault) -> Self {
+impl From<PolicyErrorKind> for PolicyError {
+    fn from(fault: PolicyErrorKind) -> Self {
         Self { place: String::new(), fault }
     }
 }
 
-/// Says where something went wrong, from the inside out.
-pub(crate) trait At<T> {
-    /// `place` is the name of an element, or the position in a list as `[0]`.
-    fn at(self, place: impl Display) -> Result<T, PolicyError>;
+/// Prepends path segments to an error as it propagates.
+pub(crate) trait WithPath<T> {
+    /// `segment` is an element name, or a list index such as `[0]`.
+    fn at(self, segment: impl Display) -> Result<T, PolicyError>;
 }
 
-impl<T, E: Into<PolicyError>> At<T> for Result<T, E> {
-    fn at(self, place: impl Display) -> Result<T, PolicyError> {
+impl<T, E: Into<PolicyError>> WithPath<T> for Result<T, E> {
+    fn at(self, segment: impl Display) -> Result<T, PolicyError> {
         self.map_err(|error| {
             let PolicyError { place: inner, fault } = error.into();
             let dot = if inner.is_empty() || inner.starts_with('[') { "" } else { "." };
-            PolicyError { place: format!("{place}{dot}{inner}"), fault }
+            PolicyError { place: format!("{segment}{dot}{inner}"), fault }
         })
     }
 }

@@ -1,5 +1,5 @@
-//! JSON as policies hold it, and how elements are taken out of it. No name may be there twice in an object: readers disagree about
-//! which of the two counts, and the other one might be a Deny.
+//! The JSON tree of a policy, with accessors for its elements. Duplicate keys are rejected: parsers disagree
+//! on which one wins, and the ignored one might be a Deny.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -8,13 +8,13 @@ use serde::{
     de::{Error as _, MapAccess, SeqAccess, Visitor},
 };
 
-use crate::error::{At as _, Fault, PolicyError};
+use crate::error::{PolicyError, PolicyErrorKind, WithPath as _};
 
 #[derive(Debug)]
 pub(crate) enum Json {
     Text(String),
     /// A number or a boolean, as text. Conditions take both without quotes.
-    Bare(String),
+    Unquoted(String),
     List(Vec<Json>),
     Object(Object),
 }
@@ -26,56 +26,58 @@ impl Json {
     pub(crate) fn text(&self) -> Result<&str, PolicyError> {
         match self {
             Self::Text(text) => Ok(text),
-            _ => Err(Fault::Type("text").into()),
+            _ => Err(PolicyErrorKind::Type("text").into()),
         }
     }
 
-    /// Whether any text in it, names too, has this part, which is in lower case.
-    pub(crate) fn holds(&self, part: &str) -> bool {
-        let has = |text: &str| text.to_lowercase().contains(part);
+    /// Whether any key or value contains `needle`, ignoring case. `needle` must be in lower case.
+    pub(crate) fn contains_text(&self, needle: &str) -> bool {
+        let contains = |text: &str| text.to_lowercase().contains(needle);
         match self {
-            Self::Text(text) | Self::Bare(text) => has(text),
-            Self::List(items) => items.iter().any(|item| item.holds(part)),
-            Self::Object(object) => object.entries().any(|(name, json)| has(name) || json.holds(part)),
+            Self::Text(text) | Self::Unquoted(text) => contains(text),
+            Self::List(items) => items.iter().any(|item| item.contains_text(needle)),
+            Self::Object(object) => {
+                object.entries().any(|(name, json)| contains(name) || json.contains_text(needle))
+            }
         }
     }
 
     /// The value of a condition.
     pub(crate) fn value(&self) -> Result<&str, PolicyError> {
         match self {
-            Self::Text(text) | Self::Bare(text) => Ok(text),
-            _ => Err(Fault::Type("text, a number, a boolean, or a list of these").into()),
+            Self::Text(text) | Self::Unquoted(text) => Ok(text),
+            _ => Err(PolicyErrorKind::Type("text, a number, a boolean, or a list of these").into()),
         }
     }
 
     pub(crate) fn object(&self) -> Result<&Object, PolicyError> {
         match self {
             Self::Object(object) => Ok(object),
-            _ => Err(Fault::Type("an object").into()),
+            _ => Err(PolicyErrorKind::Type("an object").into()),
         }
     }
 
-    /// Reads a single value, or each of a list: policies may write either.
-    pub(crate) fn each<'a, T>(
+    /// Parses a single value or each item of a list, since policies allow either form.
+    pub(crate) fn parse_each<'a, T>(
         &'a self,
-        read: impl Fn(&'a Self) -> Result<T, PolicyError>,
+        parse: impl Fn(&'a Self) -> Result<T, PolicyError>,
     ) -> Result<Vec<T>, PolicyError> {
         match self {
             Self::List(items) => {
-                let read = |(position, item)| read(item).at(format_args!("[{position}]"));
-                items.iter().enumerate().map(read).collect()
+                let parse = |(position, item)| parse(item).at(format_args!("[{position}]"));
+                items.iter().enumerate().map(parse).collect()
             }
-            single => Ok(vec![read(single)?]),
+            single => Ok(vec![parse(single)?]),
         }
     }
 
-    /// As [`each`](Self::each), where there must be one.
-    pub(crate) fn some<'a, T>(
+    /// Like [`each`](Self::each), but rejects an empty list.
+    pub(crate) fn parse_nonempty<'a, T>(
         &'a self,
-        read: impl Fn(&'a Self) -> Result<T, PolicyError>,
+        parse: impl Fn(&'a Self) -> Result<T, PolicyError>,
     ) -> Result<Vec<T>, PolicyError> {
-        let values = self.each(read)?;
-        if values.is_empty() { Err(Fault::Empty.into()) } else { Ok(values) }
+        let values = self.parse_each(parse)?;
+        if values.is_empty() { Err(PolicyErrorKind::Empty.into()) } else { Ok(values) }
     }
 }
 
@@ -84,55 +86,54 @@ impl Object {
         self.0.iter().map(|(name, json)| (name.as_str(), json))
     }
 
-    /// Refuses all names but these.
-    pub(crate) fn only(&self, known: &'static [&'static str]) -> Result<&Self, PolicyError> {
+    pub(crate) fn deny_unknown_keys(&self, known: &'static [&'static str]) -> Result<&Self, PolicyError> {
         match self.0.keys().find(|name| !known.contains(&name.as_str())) {
-            Some(name) => Err(Fault::Unknown { known }).at(name),
+            Some(name) => Err(PolicyErrorKind::Unknown { known }).at(name),
             None => Ok(self),
         }
     }
 
-    /// Reads an element that must be there.
     pub(crate) fn required<'a, T>(
         &'a self,
         name: &str,
-        read: impl FnOnce(&'a Json) -> Result<T, PolicyError>,
+        parse: impl FnOnce(&'a Json) -> Result<T, PolicyError>,
     ) -> Result<T, PolicyError> {
-        self.optional(name, read)?.ok_or(Fault::Missing).at(name)
+        self.optional(name, parse)?.ok_or(PolicyErrorKind::Missing).at(name)
     }
 
     pub(crate) fn optional<'a, T>(
         &'a self,
         name: &str,
-        read: impl FnOnce(&'a Json) -> Result<T, PolicyError>,
+        parse: impl FnOnce(&'a Json) -> Result<T, PolicyError>,
     ) -> Result<Option<T>, PolicyError> {
-        self.0.get(name).map(read).transpose().at(name)
+        self.0.get(name).map(parse).transpose().at(name)
     }
 
-    /// Reads the one that is there of an element and its opposite, and tells `read` whether it is the opposite.
-    pub(crate) fn either<'a, T>(
+    /// Parses exactly one of an element and its negation, such as `Action` and `NotAction`. `parse` receives
+    /// true for the negation.
+    pub(crate) fn required_negatable<'a, T>(
         &'a self,
         name: &'static str,
-        opposite: &str,
-        read: impl FnOnce(&'a Json, bool) -> Result<T, PolicyError>,
+        negated_name: &str,
+        parse: impl FnOnce(&'a Json, bool) -> Result<T, PolicyError>,
     ) -> Result<T, PolicyError> {
-        match (self.0.contains_key(name), self.0.contains_key(opposite)) {
-            (true, true) => Err(Fault::Both { other: name }).at(opposite),
-            (false, true) => self.required(opposite, |json| read(json, true)),
-            (_, false) => self.required(name, |json| read(json, false)),
+        match (self.0.contains_key(name), self.0.contains_key(negated_name)) {
+            (true, true) => Err(PolicyErrorKind::Conflicting { other: name }).at(negated_name),
+            (false, true) => self.required(negated_name, |json| parse(json, true)),
+            (_, false) => self.required(name, |json| parse(json, false)),
         }
     }
 }
 
 impl<'de> Deserialize<'de> for Json {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Reader)
+        deserializer.deserialize_any(JsonVisitor)
     }
 }
 
-struct Reader;
+struct JsonVisitor;
 
-impl<'de> Visitor<'de> for Reader {
+impl<'de> Visitor<'de> for JsonVisitor {
     type Value = Json;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -144,19 +145,19 @@ impl<'de> Visitor<'de> for Reader {
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<Json, E> {
-        Ok(Json::Bare(value.to_string()))
+        Ok(Json::Unquoted(value.to_string()))
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Json, E> {
-        Ok(Json::Bare(value.to_string()))
+        Ok(Json::Unquoted(value.to_string()))
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Json, E> {
-        Ok(Json::Bare(value.to_string()))
+        Ok(Json::Unquoted(value.to_string()))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Json, E> {
-        Ok(Json::Bare(value.to_string()))
+        Ok(Json::Unquoted(value.to_string()))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Json, A::Error> {

@@ -1,7 +1,8 @@
-//! Condition keys that a bucket's policy may name ("Condition keys for Amazon S3" in the service authorization reference).
+//! Condition keys that a bucket's policy may name ("Condition keys for Amazon S3" in the service
+//! authorization reference).
 
-/// S3's own keys for buckets and objects, in lower case. Behind a slash, any name of a tag may stand.
-const S3: [&str; 51] = [
+/// The `s3:` keys for buckets and objects, in lower case. A trailing slash is followed by any tag name.
+const S3_KEYS: [&str; 51] = [
     "accessgrantsinstancearn",
     "accesspointnetworkorigin",
     "accesspointtag/",
@@ -55,15 +56,15 @@ const S3: [&str; 51] = [
     "x-amz-website-redirect-location",
 ];
 
-/// The key in lower case, as requests have it, if S3 takes it. It takes every `aws:` key, those too that no request has.
+/// Returns the key in lower case if S3 accepts it. S3 accepts every `aws:` key, even unknown ones.
 pub(crate) fn parse(name: &str) -> Option<String> {
     let name = name.to_lowercase();
-    let (service, own) = name.split_once(':')?;
+    let (service, suffix) = name.split_once(':')?;
     let is_known = match service {
-        "aws" => !own.is_empty(),
-        "s3" => S3.iter().any(|known| match known.strip_suffix('/') {
-            Some(_) => own.len() > known.len() && own.starts_with(known),
-            None => own == *known,
+        "aws" => !suffix.is_empty(),
+        "s3" => S3_KEYS.iter().any(|known| match known.strip_suffix('/') {
+            Some(_) => suffix.len() > known.len() && suffix.starts_with(known),
+            None => suffix == *known,
         }),
         _ => false,
     };

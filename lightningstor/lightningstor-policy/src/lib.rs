@@ -1,18 +1,20 @@
 //! Evaluates bucket policies in AWS's policy language (versions 2012-10-17 and 2008-10-17).
 //!
-//! It is apart from the server so that every rule of the language can be tested alone: no I/O, no clock, no async. A policy is read
-//! once, by [`Policy::parse`], and then asked about each request, by [`Policy::decide`].
+//! The crate has no I/O, clock or async code, so every rule can be tested in isolation. Parse a policy once
+//! with [`Policy::parse`], then evaluate each request with [`Policy::decide`].
 //!
 //! # Invariants
-//! - Every part of a policy is understood, or the policy is refused: whoever wrote it relies on each of them.
-//! - A Deny wins over every Allow, and is never passed over: a request that takes too long to decide is denied.
-//! - The values of a request are only text. A `*` in the name of a user or in a header is no wildcard.
+//! - A policy with any unsupported element is rejected, because its author relies on every element.
+//! - A Deny overrides every Allow and is never skipped: a request that exhausts the evaluation budget is
+//!   denied.
+//! - Request values are literal text. A `*` in a user name or header is not a wildcard.
 //!
-//! # What it leaves to its caller
-//! - to decide what is allowed where the policy is [`Silent`](Decision::Silent), and to let the owner of a bucket replace a policy
-//!   that locks out everybody;
-//! - to give a request those [keys](Context) alone that its action takes: `?prefix=` beside the name of an object is no `s3:prefix`;
-//! - to bound what a request holds, as HTTP servers do.
+//! # The caller's responsibilities
+//! - Decide requests on which the policy is [`Silent`](Decision::Silent), and let a bucket's owner replace a
+//!   policy that denies all access.
+//! - Supply only the [condition keys](Context) that apply to the action: `?prefix=` on an object request is
+//!   not `s3:prefix`.
+//! - Limit the size of requests, as HTTP servers do.
 //!
 //! ```
 //! use lightningstor_policy::{Context, Decision, Policy, PolicyError, Principal, Request};

@@ -1,8 +1,8 @@
-//! Ranges of IP addresses, as conditions name them.
+//! IP address ranges in conditions.
 
 use std::net::IpAddr;
 
-/// Addresses whose first bits are the same (RFC 4632).
+/// A CIDR block (RFC 4632).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Network {
     address: IpAddr,
@@ -18,7 +18,7 @@ impl Network {
         let bits_max = if address.is_ipv4() { 32 } else { 128 };
         let prefix_bits =
             prefix.map_or(Some(bits_max), |bits| bits.parse().ok().filter(|bits| *bits <= bits_max))?;
-        // An IPv4 address in IPv6's clothes would never be met: `contains` takes them off.
+        // An IPv4-mapped IPv6 range could never match, because `contains` converts such addresses to IPv4.
         (address == address.to_canonical()).then_some(Self { address, prefix_bits })
     }
 
@@ -28,13 +28,13 @@ impl Network {
         self.address.is_ipv4() == address.is_ipv4() && difference.leading_zeros() >= self.prefix_bits
     }
 
-    /// Whether it is so much of the internet that S3 takes it for all of it.
+    /// Whether the range is so large that S3 treats it as public.
     pub(crate) fn is_broad(&self) -> bool {
         self.prefix_bits < if self.address.is_ipv4() { 8 } else { 32 }
     }
 }
 
-/// The address from the highest bit on.
+/// Returns the address left-aligned in 128 bits.
 fn bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => u128::from(address.to_bits()) << 96,

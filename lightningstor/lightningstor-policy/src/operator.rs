@@ -2,19 +2,19 @@
 
 use std::cmp::Ordering;
 
-/// An operator with what stands around its name: `ForAnyValue:StringNotLikeIfExists`.
+/// A condition operator with its prefix and suffix, such as `ForAnyValue:StringNotLikeIfExists`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Operator {
-    pub(crate) set: Option<Set>,
+    pub(crate) set: Option<SetQualifier>,
     pub(crate) comparison: Comparison,
     pub(crate) is_negated: bool,
-    /// It holds where the key is absent.
+    /// Whether the condition holds when the key is absent.
     pub(crate) if_exists: bool,
 }
 
-/// How many of a key's values must be right.
+/// The `ForAllValues` or `ForAnyValue` prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Set {
+pub(crate) enum SetQualifier {
     All,
     Any,
 }
@@ -22,7 +22,7 @@ pub(crate) enum Set {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Comparison {
     Text,
-    TextInAnyCase,
+    TextIgnoreCase,
     Pattern,
     Number(Order),
     Date(Order),
@@ -34,15 +34,15 @@ pub(crate) enum Comparison {
     Absence,
 }
 
-/// How the request's value must stand to that of the policy.
+/// The required ordering of the request's value relative to the policy's.
 pub(crate) type Order = fn(Ordering) -> bool;
 
-/// Names, what they compare, and whether they hold where that is not so.
+/// Each operator's name, its comparison, and whether it is negated.
 const OPERATORS: [(&str, Comparison, bool); 27] = [
     ("StringEquals", Comparison::Text, false),
     ("StringNotEquals", Comparison::Text, true),
-    ("StringEqualsIgnoreCase", Comparison::TextInAnyCase, false),
-    ("StringNotEqualsIgnoreCase", Comparison::TextInAnyCase, true),
+    ("StringEqualsIgnoreCase", Comparison::TextIgnoreCase, false),
+    ("StringNotEqualsIgnoreCase", Comparison::TextIgnoreCase, true),
     ("StringLike", Comparison::Pattern, false),
     ("StringNotLike", Comparison::Pattern, true),
     ("NumericEquals", Comparison::Number(Ordering::is_eq), false),
@@ -72,14 +72,14 @@ impl Operator {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let (set, name) = match text.split_once(':') {
             None => (None, text),
-            Some(("ForAllValues", name)) => (Some(Set::All), name),
-            Some(("ForAnyValue", name)) => (Some(Set::Any), name),
+            Some(("ForAllValues", name)) => (Some(SetQualifier::All), name),
+            Some(("ForAnyValue", name)) => (Some(SetQualifier::Any), name),
             Some(_) => return None,
         };
-        let short = name.strip_suffix("IfExists");
+        let base_name = name.strip_suffix("IfExists");
         let (_, comparison, is_negated) =
-            *OPERATORS.iter().find(|(known, ..)| *known == short.unwrap_or(name))?;
-        let is_absurd = short.is_some() && matches!(comparison, Comparison::Absence);
-        (!is_absurd).then_some(Self { set, comparison, is_negated, if_exists: short.is_some() })
+            *OPERATORS.iter().find(|(known, ..)| *known == base_name.unwrap_or(name))?;
+        let is_null_if_exists = base_name.is_some() && matches!(comparison, Comparison::Absence);
+        (!is_null_if_exists).then_some(Self { set, comparison, is_negated, if_exists: base_name.is_some() })
     }
 }

@@ -1,21 +1,21 @@
-//! A whole policy: read once, then asked.
+//! Parses and evaluates a policy document.
 
 use crate::{
-    error::{Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind},
     json::Json,
-    question::Question,
+    question::Evaluation,
     request::Request,
     statement::{Effect, Statement},
 };
 
-/// Bytes of a policy, without the white space between its parts: S3 does not count that.
+/// The maximum size of a policy without white space between tokens, which S3 does not count.
 pub const POLICY_BYTES_MAX: usize = 20 * 1024;
-/// Bytes of a policy as it is written.
+/// The maximum size of a policy including white space.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 const ELEMENTS: [&str; 3] = ["Version", "Id", "Statement"];
 
-/// What a bucket's owner wrote about who may do what with it.
+/// A parsed bucket policy.
 #[derive(Debug, Clone)]
 pub struct Policy {
     text: String,
@@ -24,39 +24,39 @@ pub struct Policy {
     reads_tags: bool,
 }
 
-/// What a policy says about a request.
+/// The result of evaluating a policy for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
-    /// A statement allows it, and none denies it.
+    /// An Allow statement matches, and no Deny statement does.
     Allow,
-    /// A statement denies it, whatever else allows it; or it took too long to find out.
+    /// A Deny statement matches, or the evaluation budget is exhausted.
     Deny,
-    /// No statement is about it.
+    /// No statement matches.
     Silent,
 }
 
-/// The language that a policy is written in.
+/// The version of the policy language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// 2008-10-17, which is also meant where no version stands.
-    Of2008,
+    /// 2008-10-17, the default.
+    Version2008,
     /// 2012-10-17.
-    Of2012,
+    Version2012,
 }
 
 impl Policy {
-    /// Reads the policy of a bucket. What S3 refuses as `MalformedPolicy` is refused.
+    /// Parses a bucket's policy, rejecting the documents that S3 rejects as `MalformedPolicy`.
     pub fn parse(text: &str, bucket: &str) -> Result<Self, PolicyError> {
         if text.len() > TEXT_BYTES_MAX || bytes_without_space(text) > POLICY_BYTES_MAX {
-            return Err(Fault::Size.into());
+            return Err(PolicyErrorKind::Size.into());
         }
-        let json: Json = serde_json::from_str(text).map_err(Fault::Json)?;
-        let policy = json.object()?.only(&ELEMENTS)?;
+        let json: Json = serde_json::from_str(text).map_err(PolicyErrorKind::Json)?;
+        let policy = json.object()?.deny_unknown_keys(&ELEMENTS)?;
         policy.optional("Id", Json::text)?;
-        let version = policy.optional("Version", Version::parse)?.unwrap_or(Version::Of2008);
+        let version = policy.optional("Version", Version::parse)?.unwrap_or(Version::Version2008);
         let statement = |json| Statement::parse(json, bucket, version);
-        let statements = policy.required("Statement", |json| json.some(statement))?;
-        let reads_tags = json.holds("s3:existingobjecttag/");
+        let statements = policy.required("Statement", |json| json.parse_nonempty(statement))?;
+        let reads_tags = json.contains_text("s3:existingobjecttag/");
         Ok(Self { text: text.to_owned(), bucket: bucket.to_owned(), statements, reads_tags })
     }
 
@@ -65,33 +65,33 @@ impl Policy {
         &self.text
     }
 
-    /// Whether it may ask for `s3:ExistingObjectTag/…`, for which an object has to be read.
+    /// Whether the policy may use `s3:ExistingObjectTag/…`, which requires reading the object.
     pub fn reads_tags(&self) -> bool {
         self.reads_tags
     }
 
-    /// What it says about a request. About other buckets it says nothing.
+    /// Evaluates a request. Requests for other buckets yield [`Decision::Silent`].
     pub fn decide(&self, request: &Request<'_>) -> Decision {
         if request.bucket != self.bucket {
             return Decision::Silent;
         }
-        let question = Question::new(request);
-        let says = |effect| {
+        let evaluation = Evaluation::new(request);
+        let any_matches = |effect| {
             let mut statements = self.statements.iter().filter(|statement| statement.effect == effect);
-            statements.any(|statement| statement.is_about(&question))
+            statements.any(|statement| statement.matches(&evaluation))
         };
-        let decision = if says(Effect::Deny) {
+        let decision = if any_matches(Effect::Deny) {
             Decision::Deny
-        } else if says(Effect::Allow) {
+        } else if any_matches(Effect::Allow) {
             Decision::Allow
         } else {
             Decision::Silent
         };
-        if question.steps.are_used_up() { Decision::Deny } else { decision }
+        if evaluation.budget.is_exhausted() { Decision::Deny } else { decision }
     }
 
-    /// Whether it lets in everybody, as `GetBucketPolicyStatus` and Block Public Access mean it. Nothing that it denies makes a
-    /// difference to that.
+    /// Whether the policy is public, as defined by `GetBucketPolicyStatus` and Block Public Access. Deny
+    /// statements are ignored.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(Statement::is_public)
     }
@@ -100,24 +100,25 @@ impl Policy {
 impl Version {
     fn parse(json: &Json) -> Result<Self, PolicyError> {
         match json.text()? {
-            "2012-10-17" => Ok(Self::Of2012),
-            "2008-10-17" => Ok(Self::Of2008),
-            other => Err(Fault::Version { found: other.to_owned() }.into()),
+            "2012-10-17" => Ok(Self::Version2012),
+            "2008-10-17" => Ok(Self::Version2008),
+            other => Err(PolicyErrorKind::Version { found: other.to_owned() }.into()),
         }
     }
 
     /// Whether `${aws:username}` is a variable. In the older language, it is text.
     pub(crate) fn has_variables(self) -> bool {
-        self == Self::Of2012
+        self == Self::Version2012
     }
 }
 
 fn bytes_without_space(text: &str) -> usize {
-    let (mut is_quoted, mut is_escaped) = (false, false);
-    let counts = |byte: &u8| {
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    let is_counted = |byte: &u8| {
         is_quoted ^= *byte == b'"' && !is_escaped;
         is_escaped = *byte == b'\\' && !is_escaped;
         is_quoted || !byte.is_ascii_whitespace()
     };
-    text.bytes().filter(counts).count()
+    text.bytes().filter(is_counted).count()
 }

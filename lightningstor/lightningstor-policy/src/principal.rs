@@ -1,67 +1,69 @@
-//! Whom a statement names ("AWS JSON policy elements: Principal" in the IAM user guide).
+//! A statement's principals ("AWS JSON policy elements: Principal" in the IAM user guide).
 
 use crate::{
-    error::{Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind},
     json::Json,
     request::Principal,
 };
 
-/// Kinds of principals. Services of AWS and users of other identity providers never come here, but policies may name them.
+/// Principal types. `Service` and `Federated` never match a caller, but policies may name them.
 const KINDS: [&str; 3] = ["AWS", "Service", "Federated"];
 
 #[derive(Debug, Clone)]
 pub(crate) struct Principals {
-    is_not: bool,
-    named: Vec<Named>,
+    is_negated: bool,
+    patterns: Vec<PrincipalPattern>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Named {
-    Everybody,
+enum PrincipalPattern {
+    Wildcard,
     Account(String),
     AccessKey { account: String, name: String },
 }
 
 impl Principals {
-    pub(crate) fn parse(json: &Json, is_not: bool) -> Result<Self, PolicyError> {
+    pub(crate) fn parse(json: &Json, is_negated: bool) -> Result<Self, PolicyError> {
         if let Json::Text(text) = json {
-            let everybody = (text == "*").then_some(Named::Everybody);
-            let everybody =
-                everybody.ok_or(Fault::Type("\"*\" or an object such as {\"AWS\": \"123456789012\"}"))?;
-            return Ok(Self { is_not, named: vec![everybody] });
+            let wildcard = (text == "*").then_some(PrincipalPattern::Wildcard);
+            let wildcard = wildcard
+                .ok_or(PolicyErrorKind::Type("\"*\" or an object such as {\"AWS\": \"123456789012\"}"))?;
+            return Ok(Self { is_negated, patterns: vec![wildcard] });
         }
-        let kinds = json.object()?.only(&KINDS)?;
+        let kinds = json.object()?.deny_unknown_keys(&KINDS)?;
         for kind in ["Service", "Federated"] {
-            kinds.optional(kind, |json| json.some(Json::text))?;
+            kinds.optional(kind, |json| json.parse_nonempty(Json::text))?;
         }
-        let named = kinds.optional("AWS", |json| json.some(Named::parse))?;
+        let patterns = kinds.optional("AWS", |json| json.parse_nonempty(PrincipalPattern::parse))?;
         if kinds.entries().next().is_none() {
-            return Err(Fault::Empty.into());
+            return Err(PolicyErrorKind::Empty.into());
         }
-        Ok(Self { is_not, named: named.unwrap_or_default() })
+        Ok(Self { is_negated, patterns: patterns.unwrap_or_default() })
     }
 
-    pub(crate) fn include(&self, principal: &Principal<'_>) -> bool {
-        // An account that is left out is its root user: the others must be named one by one. So S3 takes it, and so a list of one key
-        // and its account leaves out that key alone.
-        let counts = |named: &&Named| !self.is_not || !matches!(named, Named::Account(_));
-        self.named.iter().filter(counts).any(|named| named.is(principal)) != self.is_not
+    pub(crate) fn matches(&self, principal: &Principal<'_>) -> bool {
+        // As in S3, an account in `NotPrincipal` means only its root user. Listing one key and its account
+        // therefore exempts only that key.
+        let applies = |pattern: &&PrincipalPattern| {
+            !self.is_negated || !matches!(pattern, PrincipalPattern::Account(_))
+        };
+        self.patterns.iter().filter(applies).any(|pattern| pattern.matches(principal)) != self.is_negated
     }
 
-    pub(crate) fn are_everybody(&self) -> bool {
-        !self.is_not && self.named.contains(&Named::Everybody)
+    pub(crate) fn matches_everyone(&self) -> bool {
+        !self.is_negated && self.patterns.contains(&PrincipalPattern::Wildcard)
     }
 }
 
-impl Named {
+impl PrincipalPattern {
     fn parse(json: &Json) -> Result<Self, PolicyError> {
         let text = json.text()?;
-        Ok(Self::read(text).ok_or_else(|| Fault::Principal { found: text.to_owned() })?)
+        Ok(Self::from_text(text).ok_or_else(|| PolicyErrorKind::Principal { found: text.to_owned() })?)
     }
 
-    fn read(text: &str) -> Option<Self> {
+    fn from_text(text: &str) -> Option<Self> {
         if text == "*" {
-            return Some(Self::Everybody);
+            return Some(Self::Wildcard);
         }
         let (account, user) = match text.strip_prefix("arn:aws:iam::") {
             Some(rest) => rest.split_once(':')?,
@@ -77,13 +79,16 @@ impl Named {
         }
     }
 
-    fn is(&self, principal: &Principal<'_>) -> bool {
+    fn matches(&self, principal: &Principal<'_>) -> bool {
         match (self, principal) {
-            (Self::Everybody, _) => true,
-            (Self::Account(own), Principal::AccessKey { account, .. }) => own == account,
-            (Self::AccessKey { account: own, name: own_name }, Principal::AccessKey { account, name }) => {
-                own == account && own_name == name
+            (Self::Wildcard, _) => true,
+            (Self::Account(expected_account), Principal::AccessKey { account, .. }) => {
+                expected_account == account
             }
+            (
+                Self::AccessKey { account: expected_account, name: expected_name },
+                Principal::AccessKey { account, name },
+            ) => expected_account == account && expected_name == name,
             (_, Principal::Anonymous) => false,
         }
     }

@@ -1,9 +1,10 @@
-//! Finds conditions that make a policy non-public by requiring fixed values of restricted keys ("The meaning of public" in the S3 user
-//! guide).
+//! Finds conditions that make a policy non-public by requiring fixed values of restricted keys ("The meaning
+//! of public" in the S3 user guide).
 
-use crate::{condition::Condition, operator::Set, value::Value};
+use crate::{condition::Condition, operator::SetQualifier, value::Value};
 
-/// In lower case. `s3:` keys are those of access points, which have policies of their own.
+/// Keys that identify the caller, in lower case. The `s3:` keys refer to access points, which have their own
+/// policies.
 const KEYS: [&str; 12] = [
     "aws:principalaccount",
     "aws:principalarn",
@@ -20,10 +21,11 @@ const KEYS: [&str; 12] = [
 ];
 
 impl Condition {
-    /// Whether it holds for certain callers alone.
-    pub(crate) fn fixes_caller(&self) -> bool {
+    /// Whether the condition holds only for specific callers.
+    pub(crate) fn restricts_caller(&self) -> bool {
         let operator = &self.operator;
-        let needs_key = !operator.is_negated && !operator.if_exists && operator.set != Some(Set::All);
+        let needs_key =
+            !operator.is_negated && !operator.if_exists && operator.set != Some(SetQualifier::All);
         needs_key && KEYS.contains(&self.key.as_str()) && self.values.iter().all(Value::is_fixed)
     }
 }

@@ -1,52 +1,53 @@
-//! A request while a policy is asked about it.
+//! The state of one policy evaluation.
 //!
-//! Patterns can be written so that comparing them with long headers takes seconds, and variables bring one header into hundreds of
-//! them. So a decision has a number of steps that it may take. A request for which they are not enough is denied: to go on without
-//! an answer could pass over a Deny.
+//! A crafted pattern can take seconds to match against a long header, and variables can copy one header into
+//! hundreds of patterns. Each evaluation therefore has a budget of steps. A request that exhausts it is
+//! denied, because stopping early could skip a Deny.
 
 use std::cell::Cell;
 
 use crate::request::Request;
 
-/// Characters that a decision compares or copies. Ordinary policies take some thousands; this many take some hundredths of a second.
+/// The number of characters that an evaluation may compare or copy. Ordinary policies need a few thousand;
+/// the limit takes tens of milliseconds.
 const STEPS_MAX: usize = 10_000_000;
 
 #[derive(Debug)]
-pub(crate) struct Question<'a> {
+pub(crate) struct Evaluation<'a> {
     pub(crate) request: &'a Request<'a>,
     /// The bucket, or the bucket and the key of an object.
     pub(crate) path: String,
-    pub(crate) steps: Steps,
+    pub(crate) budget: StepBudget,
 }
 
-/// The steps that are left.
+/// The number of remaining steps.
 #[derive(Debug)]
-pub(crate) struct Steps(Cell<usize>);
+pub(crate) struct StepBudget(Cell<usize>);
 
-impl<'a> Question<'a> {
+impl<'a> Evaluation<'a> {
     pub(crate) fn new(request: &'a Request<'a>) -> Self {
         let path = match request.key {
             Some(key) => format!("{}/{key}", request.bucket),
             None => request.bucket.to_owned(),
         };
-        Self { request, path, steps: Steps::default() }
+        Self { request, path, budget: StepBudget::default() }
     }
 }
 
-impl Default for Steps {
+impl Default for StepBudget {
     fn default() -> Self {
         Self(Cell::new(STEPS_MAX))
     }
 }
 
-impl Steps {
-    /// Takes so many. Whether there are any left.
-    pub(crate) fn take(&self, steps: usize) -> bool {
+impl StepBudget {
+    /// Consumes steps. Returns false once the budget is exhausted.
+    pub(crate) fn consume(&self, steps: usize) -> bool {
         self.0.set(self.0.get().saturating_sub(steps));
-        !self.are_used_up()
+        !self.is_exhausted()
     }
 
-    pub(crate) fn are_used_up(&self) -> bool {
+    pub(crate) fn is_exhausted(&self) -> bool {
         self.0.get() == 0
     }
 }

@@ -2,25 +2,25 @@
 
 use std::{borrow::Cow, collections::BTreeMap};
 
-/// Who wants to do what.
+/// A request to authorize.
 #[derive(Debug, Clone, Copy)]
 pub struct Request<'a> {
-    /// Who.
+    /// The caller.
     pub principal: Principal<'a>,
-    /// As policies name it: `s3:GetObject`.
+    /// The action, such as `s3:GetObject`.
     pub action: &'a str,
-    /// To what bucket. A policy says nothing about others than its own.
+    /// The target bucket. A policy applies only to its own bucket.
     pub bucket: &'a str,
-    /// To which object of it, if the action is one on objects.
+    /// The object key, for actions on objects.
     pub key: Option<&'a str>,
-    /// What conditions may ask for.
+    /// The values of condition keys.
     pub context: &'a Context,
 }
 
-/// Who sends a request.
+/// The sender of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Principal<'a> {
-    /// Nobody has signed it.
+    /// The request is unsigned.
     Anonymous,
     /// Signed with an access key, which policies name as a user: `arn:aws:iam::123456789012:user/backup`.
     AccessKey {
@@ -31,16 +31,17 @@ pub enum Principal<'a> {
     },
 }
 
-/// The condition keys of a request, such as `aws:SourceIp`, and their values. Case makes no difference to the names. What is not here
-/// is absent, which conditions can tell from an empty value.
+/// The condition keys of a request, such as `aws:SourceIp`, and their values. Keys are case-insensitive.
+/// Conditions distinguish an absent key from an empty value.
 ///
-/// What follows from the [`Principal`] is there by itself: `aws:username`, `aws:PrincipalArn`, `aws:PrincipalAccount` and
-/// `aws:PrincipalType`. An anonymous request has no `aws:userid`: a policy that asks for one is not taken for public.
+/// `aws:username`, `aws:PrincipalArn`, `aws:PrincipalAccount` and `aws:PrincipalType` are derived from the
+/// [`Principal`]. An anonymous request has no `aws:userid`, because a policy that requires one is not
+/// considered public.
 #[derive(Debug, Clone, Default)]
 pub struct Context(BTreeMap<String, Vec<String>>);
 
 impl Context {
-    /// Adds a value to those that the key has.
+    /// Appends a value to a key.
     pub fn add(&mut self, key: &str, value: impl Into<String>) {
         self.0.entry(key.to_lowercase()).or_default().push(value.into());
     }

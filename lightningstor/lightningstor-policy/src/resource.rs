@@ -1,21 +1,22 @@
 //! A statement's resources: the bucket or its objects.
 
 use crate::{
-    error::{Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind},
     json::Json,
     policy::Version,
-    question::{Question, Steps},
+    question::{Evaluation, StepBudget},
     template::Template,
     wildcard::{self, Case},
 };
 
 #[derive(Debug, Clone)]
 pub(crate) struct Resources {
-    is_not: bool,
-    named: Vec<Resource>,
+    is_negated: bool,
+    resources: Vec<Resource>,
 }
 
-/// By the path that requests have: `photos` is the bucket, and `photos/cat.jpg` an object of it. So a `*` may stand for both.
+/// A pattern for request paths: `photos` is the bucket and `photos/cat.jpg` an object, so a `*` can match
+/// both.
 #[derive(Debug, Clone)]
 struct Resource {
     path: Template,
@@ -26,45 +27,47 @@ struct Resource {
 impl Resources {
     pub(crate) fn parse(
         json: &Json,
-        is_not: bool,
+        is_negated: bool,
         bucket: &str,
         version: Version,
     ) -> Result<Self, PolicyError> {
-        let named = json.some(|json| Ok(Resource::parse(json.text()?, bucket, version)?))?;
-        Ok(Self { is_not, named })
+        let resources = json.parse_nonempty(|json| Ok(Resource::parse(json.text()?, bucket, version)?))?;
+        Ok(Self { is_negated, resources })
     }
 
-    pub(crate) fn include(&self, question: &Question<'_>) -> bool {
-        self.named.iter().any(|resource| resource.is(question)) != self.is_not
+    pub(crate) fn matches(&self, evaluation: &Evaluation<'_>) -> bool {
+        self.resources.iter().any(|resource| resource.matches(evaluation)) != self.is_negated
     }
 
-    /// Whether an action on the bucket itself can be meant.
+    /// Whether the resources can match the bucket itself.
     pub(crate) fn may_be_bucket(&self) -> bool {
-        self.is_not || self.named.iter().any(|resource| resource.may_be_bucket)
+        self.is_negated || self.resources.iter().any(|resource| resource.may_be_bucket)
     }
 
-    /// Whether an action on objects can be meant.
+    /// Whether the resources can match objects.
     pub(crate) fn may_be_objects(&self) -> bool {
-        self.is_not || self.named.iter().any(|resource| resource.may_be_objects)
+        self.is_negated || self.resources.iter().any(|resource| resource.may_be_objects)
     }
 }
 
 impl Resource {
-    /// Reads a pattern that the bucket or objects of it can fit. Any other one is a mistake.
-    fn parse(text: &str, bucket: &str, version: Version) -> Result<Self, Fault> {
-        let foreign = || Fault::Resource { found: text.to_owned(), bucket: bucket.to_owned() };
-        let path = Template::pattern(text.strip_prefix("arn:aws:s3:::").ok_or_else(foreign)?, version)?;
+    /// Parses a resource ARN. Rejects patterns that match neither the bucket nor its objects.
+    fn parse(text: &str, bucket: &str, version: Version) -> Result<Self, PolicyErrorKind> {
+        let invalid_resource =
+            || PolicyErrorKind::Resource { found: text.to_owned(), bucket: bucket.to_owned() };
+        let pattern = text.strip_prefix("arn:aws:s3:::").ok_or_else(invalid_resource)?;
+        let path = Template::pattern(pattern, version)?;
         let widest = path.widest();
-        let may_be_bucket = wildcard::fits(&widest, bucket, Case::Kept, &Steps::default());
-        let may_be_objects = wildcard::may_begin(&widest, &format!("{bucket}/"));
+        let may_be_bucket = wildcard::matches(&widest, bucket, Case::Sensitive, &StepBudget::default());
+        let may_be_objects = wildcard::can_match_prefix(&widest, &format!("{bucket}/"));
         if may_be_bucket || may_be_objects {
             Ok(Self { path, may_be_bucket, may_be_objects })
         } else {
-            Err(foreign())
+            Err(invalid_resource())
         }
     }
 
-    fn is(&self, question: &Question<'_>) -> bool {
-        self.path.fits(&question.path, Case::Kept, question)
+    fn matches(&self, evaluation: &Evaluation<'_>) -> bool {
+        self.path.matches(&evaluation.path, Case::Sensitive, evaluation)
     }
 }

@@ -1,13 +1,13 @@
-//! One statement of a policy: whom it is about, and what it does for them.
+//! A policy statement: an effect and the requests that it applies to.
 
 use crate::{
     action::Actions,
     condition::Condition,
-    error::{At as _, Fault, PolicyError},
+    error::{PolicyError, PolicyErrorKind, WithPath as _},
     json::Json,
     policy::Version,
     principal::Principals,
-    question::Question,
+    question::Evaluation,
     resource::Resources,
 };
 
@@ -40,38 +40,38 @@ pub(crate) enum Effect {
 
 impl Statement {
     pub(crate) fn parse(json: &Json, bucket: &str, version: Version) -> Result<Self, PolicyError> {
-        let statement = json.object()?.only(&ELEMENTS)?;
+        let statement = json.object()?.deny_unknown_keys(&ELEMENTS)?;
         statement.optional("Sid", Json::text)?;
         let effect = statement.required("Effect", Effect::parse)?;
-        let principals = statement.either("Principal", "NotPrincipal", |json, is_not| {
-            if is_not && effect == Effect::Allow {
-                Err(Fault::AllOthers.into())
+        let principals = statement.required_negatable("Principal", "NotPrincipal", |json, is_negated| {
+            if is_negated && effect == Effect::Allow {
+                Err(PolicyErrorKind::AllowWithNotPrincipal.into())
             } else {
-                Principals::parse(json, is_not)
+                Principals::parse(json, is_negated)
             }
         })?;
-        let actions = statement.either("Action", "NotAction", Actions::parse)?;
-        let resources = statement.either("Resource", "NotResource", |json, is_not| {
-            Resources::parse(json, is_not, bucket, version)
+        let actions = statement.required_negatable("Action", "NotAction", Actions::parse)?;
+        let resources = statement.required_negatable("Resource", "NotResource", |json, is_negated| {
+            Resources::parse(json, is_negated, bucket, version)
         })?;
-        if let Some(action) = actions.idle(&resources) {
-            return Err(Fault::Idle { action: action.to_owned() }).at("Action");
+        if let Some(action) = actions.find_inapplicable(&resources) {
+            return Err(PolicyErrorKind::InapplicableAction { action: action.to_owned() }).at("Action");
         }
         let conditions = statement.optional("Condition", |json| Condition::parse_all(json, version))?;
         Ok(Self { effect, principals, actions, resources, conditions: conditions.unwrap_or_default() })
     }
 
-    pub(crate) fn is_about(&self, question: &Question<'_>) -> bool {
-        self.actions.include(question)
-            && self.principals.include(&question.request.principal)
-            && self.resources.include(question)
-            && self.conditions.iter().all(|condition| condition.holds(question))
+    pub(crate) fn matches(&self, evaluation: &Evaluation<'_>) -> bool {
+        self.actions.matches(evaluation)
+            && self.principals.matches(&evaluation.request.principal)
+            && self.resources.matches(evaluation)
+            && self.conditions.iter().all(|condition| condition.holds(evaluation))
     }
 
     pub(crate) fn is_public(&self) -> bool {
         self.effect == Effect::Allow
-            && self.principals.are_everybody()
-            && !self.conditions.iter().any(Condition::fixes_caller)
+            && self.principals.matches_everyone()
+            && !self.conditions.iter().any(Condition::restricts_caller)
     }
 }
 
@@ -80,7 +80,7 @@ impl Effect {
         match json.text()? {
             "Allow" => Ok(Self::Allow),
             "Deny" => Ok(Self::Deny),
-            other => Err(Fault::Effect { found: other.to_owned() }.into()),
+            other => Err(PolicyErrorKind::Effect { found: other.to_owned() }.into()),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tables of policies and what they say. A row names the parts of a statement that it is about; the others are as open as can be.
+//! Table-driven policy tests. A row gives only the elements under test; the others match everything.
 
 mod conditions;
 mod elements;
@@ -10,7 +10,7 @@ use crate::{Context, Decision, Policy, Principal, Request};
 
 /// The text of a policy for the bucket `photos`, with one statement that has these parts.
 fn policy(version: &str, parts: &str) -> String {
-    let others = [
+    let defaults = [
         ("Effect", r#""Deny""#),
         ("Principal", r#""*""#),
         ("Action", r#""*""#),
@@ -18,9 +18,9 @@ fn policy(version: &str, parts: &str) -> String {
     ];
     let is_missing =
         |name: &str| !parts.contains(&format!("\"{name}\":")) && !parts.contains(&format!("\"Not{name}\":"));
-    let others = others.iter().filter(|(name, _)| is_missing(name));
-    let others: String = others.map(|(name, value)| format!(r#", "{name}": {value}"#)).collect();
-    format!(r#"{{"Version": "{version}", "Statement": [{{"Sid": "", {parts}{others}}}]}}"#)
+    let defaults = defaults.iter().filter(|(name, _)| is_missing(name));
+    let defaults: String = defaults.map(|(name, value)| format!(r#", "{name}": {value}"#)).collect();
+    format!(r#"{{"Version": "{version}", "Statement": [{{"Sid": "", {parts}{defaults}}}]}}"#)
 }
 
 /// `anonymous`, or `backup of 123456789012`.
@@ -36,22 +36,22 @@ fn context(text: &str) -> Context {
     text.split(" & ").filter_map(|pair| pair.split_once('=')).collect()
 }
 
-/// Checks each row of a table with columns between `|`, and shows all that are wrong.
-fn check<const COLUMNS: usize>(table: &str, found: impl Fn([&str; COLUMNS]) -> String) {
-    let mut wrong = Vec::new();
+/// Checks each row of a `|`-separated table against its last column, and reports all failures.
+fn check<const COLUMNS: usize>(table: &str, evaluate: impl Fn([&str; COLUMNS]) -> String) {
+    let mut failures = Vec::new();
     for row in table.trim().lines().filter(|row| !row.is_empty()) {
         let columns: Vec<&str> = row.split(" | ").map(str::trim).collect();
         let columns: [&str; COLUMNS] = columns.try_into().unwrap_or_else(|_| panic!("{row}"));
-        let found = found(columns);
-        if found != columns[COLUMNS - 1] {
-            wrong.push(format!("{row}\n    {found}"));
+        let actual = evaluate(columns);
+        if actual != columns[COLUMNS - 1] {
+            failures.push(format!("{row}\n    {actual}"));
         }
     }
-    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "\n{}", failures.join("\n"));
 }
 
-/// Whether the only statement of a policy, a Deny, is about the request.
-fn is_about(policy: &str, request: &Request<'_>) -> String {
+/// Returns `yes` if the policy's only statement, a Deny, matches the request.
+fn statement_matches(policy: &str, request: &Request<'_>) -> String {
     let policy = Policy::parse(policy, "photos").unwrap_or_else(|error| panic!("{error}: {policy}"));
     if policy.decide(request) == Decision::Deny { "yes" } else { "no" }.to_owned()
 }

@@ -1,14 +1,14 @@
-//! Values that conditions compare with those of a request, each read once as what its operator needs.
+//! Condition values, parsed once into the type that their operator compares.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use time::{Date, OffsetDateTime, Time, format_description::well_known::Iso8601};
 
 use crate::{
-    error::Fault,
+    error::PolicyErrorKind,
     network::Network,
     operator::{Comparison, Order},
     policy::Version,
-    question::Question,
+    question::Evaluation,
     template::Template,
     wildcard::Case,
 };
@@ -25,61 +25,72 @@ pub(crate) enum Value {
 }
 
 impl Value {
-    pub(crate) fn parse(text: &str, comparison: Comparison, version: Version) -> Result<Self, Fault> {
-        let wrong = |expected| move || Fault::Value { found: text.to_owned(), expected };
+    pub(crate) fn parse(
+        text: &str,
+        comparison: Comparison,
+        version: Version,
+    ) -> Result<Self, PolicyErrorKind> {
+        let invalid = |expected| move || PolicyErrorKind::Value { found: text.to_owned(), expected };
         Ok(match comparison {
-            Comparison::Text => Self::Text(Template::plain(text, version)?, Case::Kept),
-            Comparison::TextInAnyCase => Self::Text(Template::plain(text, version)?, Case::Ignored),
-            Comparison::Pattern => Self::Text(Template::pattern(text, version)?, Case::Kept),
+            Comparison::Text => Self::Text(Template::plain(text, version)?, Case::Sensitive),
+            Comparison::TextIgnoreCase => Self::Text(Template::plain(text, version)?, Case::Insensitive),
+            Comparison::Pattern => Self::Text(Template::pattern(text, version)?, Case::Sensitive),
             Comparison::Arn => {
                 let arn = Some(text).filter(|text| is_arn(text));
-                let arn = arn.ok_or_else(wrong("an ARN of six parts such as \"arn:aws:s3:::photos\""))?;
+                let arn = arn.ok_or_else(invalid("an ARN of six parts such as \"arn:aws:s3:::photos\""))?;
                 Self::Arn(Template::pattern(arn, version)?)
             }
-            Comparison::Number(order) => Self::Number(number(text).ok_or_else(wrong("a number"))?, order),
-            Comparison::Date(order) => {
-                Self::Date(date(text).ok_or_else(wrong("a date such as \"2030-12-31T23:59:59Z\""))?, order)
+            Comparison::Number(order) => {
+                Self::Number(parse_number(text).ok_or_else(invalid("a number"))?, order)
             }
+            Comparison::Date(order) => Self::Date(
+                parse_date(text).ok_or_else(invalid("a date such as \"2030-12-31T23:59:59Z\""))?,
+                order,
+            ),
             Comparison::Bool | Comparison::Absence => {
-                Self::Bool(boolean(text).ok_or_else(wrong("\"true\" or \"false\""))?)
+                Self::Bool(parse_bool(text).ok_or_else(invalid("\"true\" or \"false\""))?)
             }
-            Comparison::Binary => Self::Binary(STANDARD.decode(text).ok().ok_or_else(wrong("Base64"))?),
+            Comparison::Binary => Self::Binary(STANDARD.decode(text).ok().ok_or_else(invalid("Base64"))?),
             Comparison::Address => {
                 let network = Network::parse(text);
-                Self::Address(network.ok_or_else(wrong("an IP address or a range such as \"192.0.2.0/24\""))?)
+                Self::Address(
+                    network.ok_or_else(invalid("an IP address or a range such as \"192.0.2.0/24\""))?,
+                )
             }
         })
     }
 
-    /// Whether a value of the request is as this one wants it. One that cannot be read is not.
-    pub(crate) fn fits(&self, found: &str, question: &Question<'_>) -> bool {
+    /// Whether a request value matches this one. An unparsable value never does.
+    pub(crate) fn matches(&self, actual: &str, evaluation: &Evaluation<'_>) -> bool {
         match self {
-            Self::Text(template, case) => template.fits(found, *case, question),
-            Self::Arn(template) => template.fits_arn(found, question),
-            Self::Binary(own) => found.as_bytes() == own,
-            // What is to be read can be long, and be compared with thousands of values.
-            _ if !question.steps.take(found.len()) => false,
-            Self::Number(own, order) => {
-                number(found).and_then(|found| found.partial_cmp(own)).is_some_and(order)
+            Self::Text(template, case) => template.matches(actual, *case, evaluation),
+            Self::Arn(template) => template.matches_arn(actual, evaluation),
+            Self::Binary(expected) => actual.as_bytes() == expected,
+            // Charge for parsing: the request value can be long, and be compared with thousands of values.
+            _ if !evaluation.budget.consume(actual.len()) => false,
+            Self::Number(expected, order) => {
+                parse_number(actual).and_then(|actual| actual.partial_cmp(expected)).is_some_and(order)
             }
-            Self::Date(own, order) => date(found).is_some_and(|found| order(found.cmp(own))),
-            Self::Bool(own) => boolean(found) == Some(*own),
-            Self::Address(own) => found.parse().is_ok_and(|address| own.contains(address)),
+            Self::Date(expected, order) => {
+                parse_date(actual).is_some_and(|actual| order(actual.cmp(expected)))
+            }
+            Self::Bool(expected) => parse_bool(actual) == Some(*expected),
+            Self::Address(expected) => actual.parse().is_ok_and(|address| expected.contains(address)),
         }
     }
 }
 
-/// Colons in variables count as well: an ARN may be one variable.
+/// Text with a variable is accepted, because the variable may supply the colons.
 fn is_arn(text: &str) -> bool {
     text.contains("${") || text.starts_with("arn:") && text.matches(':').count() >= 5
 }
 
-fn number(text: &str) -> Option<f64> {
+fn parse_number(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
 /// ISO 8601 with or without a time, or seconds since 1970.
-fn date(text: &str) -> Option<OffsetDateTime> {
+fn parse_date(text: &str) -> Option<OffsetDateTime> {
     if let Ok(seconds) = text.parse() {
         return OffsetDateTime::from_unix_timestamp(seconds).ok();
     }
@@ -88,6 +99,6 @@ fn date(text: &str) -> Option<OffsetDateTime> {
     OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok().or_else(day)
 }
 
-fn boolean(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     text.to_ascii_lowercase().parse().ok()
 }

@@ -2,7 +2,7 @@
 
 use std::str::Chars;
 
-use crate::question::Steps;
+use crate::question::StepBudget;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Symbol {
@@ -13,11 +13,11 @@ pub(crate) enum Symbol {
     Any,
 }
 
-/// Whether upper and lower case are different letters.
+/// Whether matching is case-sensitive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Case {
-    Kept,
-    Ignored,
+    Sensitive,
+    Insensitive,
 }
 
 impl From<char> for Symbol {
@@ -30,42 +30,46 @@ impl From<char> for Symbol {
     }
 }
 
-/// Whether the pattern is the whole text. Only the last `*` that was met is ever tried with more of the text: what stands before it
-/// fits already, and would fit no better elsewhere. So it takes at most as many steps as both lengths multiplied. Without steps,
-/// nothing fits.
-pub(crate) fn fits(pattern: &[Symbol], text: &str, case: Case, steps: &Steps) -> bool {
-    let (mut pattern, mut text) = (pattern, text.chars());
-    let mut last: Option<(&[Symbol], Chars<'_>)> = None;
-    while steps.take(1) {
+/// Whether the pattern matches the whole text. Returns false if the budget runs out.
+///
+/// Backtracks only to the latest `*`: the earlier part of the pattern already matches, and moving it cannot
+/// help. The cost is therefore at most the product of the two lengths.
+pub(crate) fn matches(pattern: &[Symbol], text: &str, case: Case, budget: &StepBudget) -> bool {
+    let mut pattern = pattern;
+    let mut text = text.chars();
+    let mut backtrack: Option<(&[Symbol], Chars<'_>)> = None;
+    while budget.consume(1) {
         let mut rest = text.clone();
         match (pattern.split_first(), rest.next()) {
             (Some((Symbol::Any, after)), _) => {
-                last = Some((after, text.clone()));
+                backtrack = Some((after, text.clone()));
                 pattern = after;
             }
-            (Some((symbol, after)), Some(character)) if symbol.is(character, case) => {
-                (pattern, text) = (after, rest);
+            (Some((symbol, after)), Some(character)) if symbol.matches(character, case) => {
+                pattern = after;
+                text = rest;
             }
             (None, None) => return true,
-            // Less text would be left for the same pattern.
+            // Backtracking would only leave less text for the same pattern.
             (Some(_), None) => return false,
             (_, Some(_)) => {
-                let Some((after, from)) = &mut last else { return false };
+                let Some((after, from)) = &mut backtrack else { return false };
                 from.next();
-                (pattern, text) = (after, from.clone());
+                pattern = after;
+                text = from.clone();
             }
         }
     }
     false
 }
 
-/// Whether the pattern fits some text that begins so.
-pub(crate) fn may_begin(pattern: &[Symbol], beginning: &str) -> bool {
+/// Whether the pattern can match some text that starts with `prefix`.
+pub(crate) fn can_match_prefix(pattern: &[Symbol], prefix: &str) -> bool {
     let mut pattern = pattern.iter();
-    for character in beginning.chars() {
+    for character in prefix.chars() {
         match pattern.next() {
             Some(Symbol::Any) => return true,
-            Some(symbol) if symbol.is(character, Case::Kept) => {}
+            Some(symbol) if symbol.matches(character, Case::Sensitive) => {}
             _ => return false,
         }
     }
@@ -73,10 +77,12 @@ pub(crate) fn may_begin(pattern: &[Symbol], beginning: &str) -> bool {
 }
 
 impl Symbol {
-    fn is(self, character: char, case: Case) -> bool {
+    fn matches(self, character: char, case: Case) -> bool {
         match self {
-            Self::Char(own) if case == Case::Ignored => own.to_lowercase().eq(character.to_lowercase()),
-            Self::Char(own) => own == character,
+            Self::Char(expected) if case == Case::Insensitive => {
+                expected.to_lowercase().eq(character.to_lowercase())
+            }
+            Self::Char(expected) => expected == character,
             Self::One | Self::Any => true,
         }
     }
@@ -89,43 +95,43 @@ mod tests {
     use super::*;
 
     /// Tries every length for every `*`.
-    fn fits_naively(pattern: &str, text: &str) -> bool {
+    fn matches_naively(pattern: &str, text: &str) -> bool {
         let mut rest = pattern.chars();
-        let mut later = text.chars();
+        let mut text_rest = text.chars();
         match rest.next() {
             None => text.is_empty(),
             Some('*') => {
-                fits_naively(rest.as_str(), text)
-                    || later.next().is_some() && fits_naively(pattern, later.as_str())
+                matches_naively(rest.as_str(), text)
+                    || text_rest.next().is_some() && matches_naively(pattern, text_rest.as_str())
             }
             Some(symbol) => {
-                later.next().is_some_and(|character| symbol == '?' || symbol == character)
-                    && fits_naively(rest.as_str(), later.as_str())
+                text_rest.next().is_some_and(|character| symbol == '?' || symbol == character)
+                    && matches_naively(rest.as_str(), text_rest.as_str())
             }
         }
     }
 
-    fn fits_text(pattern: &str, text: &str) -> bool {
+    fn matches_text(pattern: &str, text: &str) -> bool {
         let pattern: Vec<Symbol> = pattern.chars().map(Symbol::from).collect();
-        fits(&pattern, text, Case::Kept, &Steps::default())
+        matches(&pattern, text, Case::Sensitive, &StepBudget::default())
     }
 
     proptest! {
         #[test]
-        fn patterns_fit_what_they_fit_naively(pattern in "[ab*?ü]{0,12}", text in "[abü]{0,12}") {
-            prop_assert_eq!(fits_text(&pattern, &text), fits_naively(&pattern, &text));
+        fn matcher_agrees_with_naive_matcher(pattern in "[ab*?ü]{0,12}", text in "[abü]{0,12}") {
+            prop_assert_eq!(matches_text(&pattern, &text), matches_naively(&pattern, &text));
         }
 
         #[test]
-        fn no_pattern_and_no_text_panics(pattern in any::<String>(), text in any::<String>()) {
-            fits_text(&pattern, &text);
-            prop_assert!(fits_text("*", &text));
+        fn matcher_never_panics(pattern in any::<String>(), text in any::<String>()) {
+            matches_text(&pattern, &text);
+            prop_assert!(matches_text("*", &text));
         }
     }
 
     #[test]
-    fn pattern_may_fit_what_begins_as_it_does() {
-        for (pattern, may_begin) in [
+    fn prefix_matching_honours_wildcards() {
+        for (pattern, expected) in [
             ("*", true),
             ("ab*", true),
             ("a?c", true),
@@ -135,20 +141,21 @@ mod tests {
             ("b*", false),
         ] {
             let symbols: Vec<Symbol> = pattern.chars().map(Symbol::from).collect();
-            assert_eq!(super::may_begin(&symbols, "ab"), may_begin, "{pattern}");
+            assert_eq!(super::can_match_prefix(&symbols, "ab"), expected, "{pattern}");
         }
     }
 
     #[test]
-    fn many_stars_take_no_longer_than_one() {
-        let (pattern, text) = ("*a".repeat(5_000) + "b", "a".repeat(20_000));
-        assert!(!fits_text(&pattern, &text));
+    fn many_stars_do_not_backtrack_exponentially() {
+        let pattern = "*a".repeat(5_000) + "b";
+        let text = "a".repeat(20_000);
+        assert!(!matches_text(&pattern, &text));
     }
 
     #[test]
-    fn case_is_ignored_where_it_is_to_be() {
+    fn case_sensitivity_is_configurable() {
         let pattern = ['G', 'É', 't'].map(Symbol::Char);
-        assert!(fits(&pattern, "géT", Case::Ignored, &Steps::default()));
-        assert!(!fits(&pattern, "géT", Case::Kept, &Steps::default()));
+        assert!(matches(&pattern, "géT", Case::Insensitive, &StepBudget::default()));
+        assert!(!matches(&pattern, "géT", Case::Sensitive, &StepBudget::default()));
     }
 }

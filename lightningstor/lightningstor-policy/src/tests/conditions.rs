@@ -1,4 +1,4 @@
-//! Every operator, with values that are there, that are not, and that are many.
+//! Tests every operator with present, absent and multivalued keys.
 
 use super::*;
 
@@ -118,7 +118,7 @@ const OPERATORS: &str = r#"
 {"ForAllValues:Null": {"s3:prefix": "false"}}                   |                       | no
 "#;
 
-const ABSENT_AND_MANY: &str = r#"
+const ABSENT_AND_MULTIVALUED: &str = r#"
 {"StringEqualsIfExists": {"s3:prefix": "a"}}                    |                       | yes
 {"StringEqualsIfExists": {"s3:prefix": "a"}}                    | s3:prefix=a           | yes
 {"StringEqualsIfExists": {"s3:prefix": "a"}}                    | s3:prefix=b           | no
@@ -151,8 +151,8 @@ const ABSENT_AND_MANY: &str = r#"
 {"ForAnyValue:StringEqualsIfExists": {"s3:RequestObjectTagKeys": "a"}}   |              | yes
 "#;
 
-/// For a request of the access key `backup`; `refused` where there is no such condition.
-fn holds([condition, values, _]: [&str; 3]) -> String {
+/// Evaluates a condition for the access key `backup`. Returns `refused` if the condition is invalid.
+fn evaluate([condition, values, _]: [&str; 3]) -> String {
     let policy = policy("2012-10-17", &format!(r#""Condition": {condition}"#));
     if Policy::parse(&policy, "photos").is_err() {
         return "refused".to_owned();
@@ -164,30 +164,30 @@ fn holds([condition, values, _]: [&str; 3]) -> String {
         key: None,
         context: &context(values),
     };
-    is_about(&policy, &request)
+    statement_matches(&policy, &request)
 }
 
 #[test]
-fn each_operator_compares_as_it_says() {
-    check(OPERATORS, holds);
+fn operators_compare_values() {
+    check(OPERATORS, evaluate);
 }
 
 #[test]
-fn absent_keys_and_keys_with_many_values_are_as_aws_documents_them() {
-    check(ABSENT_AND_MANY, holds);
+fn absent_and_multivalued_keys_follow_aws() {
+    check(ABSENT_AND_MULTIVALUED, evaluate);
 }
 
 #[test]
 fn conditions_of_2008_have_no_variables() {
     let policy = policy("2008-10-17", r#""Condition": {"StringLike": {"s3:prefix": "${aws:username}*"}}"#);
-    let answer = |prefix: &str| {
+    let matches_prefix = |prefix: &str| {
         let context = Context::from_iter([("s3:prefix", prefix)]);
         let principal = principal("backup of 123456789012");
-        is_about(
+        statement_matches(
             &policy,
             &Request { principal, action: "s3:ListBucket", bucket: "photos", key: None, context: &context },
         )
     };
-    assert_eq!(answer("backup/"), "no");
-    assert_eq!(answer("${aws:username}/"), "yes");
+    assert_eq!(matches_prefix("backup/"), "no");
+    assert_eq!(matches_prefix("${aws:username}/"), "yes");
 }

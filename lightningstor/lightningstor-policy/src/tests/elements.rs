@@ -1,4 +1,4 @@
-//! Who, what and where.
+//! Tests matching of principals, actions and resources.
 
 use super::*;
 
@@ -32,7 +32,7 @@ const PRINCIPALS: &str = r#"
 "#;
 
 #[test]
-fn a_statement_is_about_whom_it_names() {
+fn statement_matches_listed_principals() {
     check(PRINCIPALS, |[parts, caller, _]| {
         let context = Context::default();
         let request = Request {
@@ -42,7 +42,7 @@ fn a_statement_is_about_whom_it_names() {
             key: Some("cat.jpg"),
             context: &context,
         };
-        is_about(&policy("2012-10-17", parts), &request)
+        statement_matches(&policy("2012-10-17", parts), &request)
     });
 }
 
@@ -67,7 +67,7 @@ const ACTIONS: &str = r#"
 "#;
 
 #[test]
-fn a_statement_is_about_the_actions_that_it_names() {
+fn statement_matches_listed_actions() {
     check(ACTIONS, |[parts, action, _]| {
         let context = Context::default();
         let request = Request {
@@ -77,7 +77,7 @@ fn a_statement_is_about_the_actions_that_it_names() {
             key: Some("cat.jpg"),
             context: &context,
         };
-        is_about(&policy("2012-10-17", parts), &request)
+        statement_matches(&policy("2012-10-17", parts), &request)
     });
 }
 
@@ -128,7 +128,7 @@ const RESOURCES: &str = r#"
 "#;
 
 #[test]
-fn a_statement_is_about_the_resources_that_it_names() {
+fn statement_matches_listed_resources() {
     check(RESOURCES, |[version, parts, key, _]| {
         let context = Context::default();
         let request = Request {
@@ -138,12 +138,12 @@ fn a_statement_is_about_the_resources_that_it_names() {
             key: Some(key).filter(|key| *key != "-"),
             context: &context,
         };
-        is_about(&policy(version, parts), &request)
+        statement_matches(&policy(version, parts), &request)
     });
 }
 
 #[test]
-fn values_of_variables_are_no_patterns() {
+fn variable_values_are_literal() {
     let policy = policy("2012-10-17", r#""Resource": "arn:aws:s3:::photos/${aws:username}/*""#);
     let context = Context::default();
     let request = |name, key| Request {
@@ -153,22 +153,23 @@ fn values_of_variables_are_no_patterns() {
         key: Some(key),
         context: &context,
     };
-    assert_eq!(is_about(&policy, &request("*", "backup/cat.jpg")), "no");
-    assert_eq!(is_about(&policy, &request("*", "*/cat.jpg")), "yes");
-    assert_eq!(is_about(&policy, &request("${aws:username}", "backup/cat.jpg")), "no");
+    assert_eq!(statement_matches(&policy, &request("*", "backup/cat.jpg")), "no");
+    assert_eq!(statement_matches(&policy, &request("*", "*/cat.jpg")), "yes");
+    assert_eq!(statement_matches(&policy, &request("${aws:username}", "backup/cat.jpg")), "no");
     let anonymous = Request { principal: Principal::Anonymous, ..request("", "/cat.jpg") };
-    assert_eq!(is_about(&policy, &anonymous), "no");
+    assert_eq!(statement_matches(&policy, &anonymous), "no");
 }
 
 #[test]
-fn a_deny_wins_and_silence_is_neither() {
+fn deny_overrides_allow_and_no_match_is_silent() {
     let statement = |effect: &str, action: &str| {
         let resources = r#"["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"]"#;
         format!(
             r#"{{"Effect": "{effect}", "Principal": "*", "Action": "{action}", "Resource": {resources}}}"#
         )
     };
-    let (allow, deny) = (statement("Allow", "s3:Get*"), statement("Deny", "s3:GetObjectAcl"));
+    let allow = statement("Allow", "s3:Get*");
+    let deny = statement("Deny", "s3:GetObjectAcl");
     for statements in [format!("[{allow}, {deny}]"), format!("[{deny}, {allow}]")] {
         let policy = Policy::parse(&format!(r#"{{"Statement": {statements}}}"#), "photos").unwrap();
         let context = Context::default();

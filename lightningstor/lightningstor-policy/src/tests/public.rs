@@ -1,4 +1,4 @@
-//! What Block Public Access takes for public.
+//! Tests which policies Block Public Access considers public.
 
 use super::*;
 
@@ -40,7 +40,7 @@ const POLICIES: &str = r#"
 "#;
 
 #[test]
-fn a_policy_is_public_if_it_lets_in_everybody_from_anywhere() {
+fn unrestricted_wildcard_principal_is_public() {
     check(POLICIES, |[parts, _]| {
         let effect = if parts.contains("Effect") { "" } else { r#""Effect": "Allow", "# };
         let policy = policy("2012-10-17", &format!("{effect}{parts}"));

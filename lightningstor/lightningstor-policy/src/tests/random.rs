@@ -1,11 +1,11 @@
-//! Policies and requests that nobody would write.
+//! Tests with random and adversarial policies.
 
 use proptest::{prelude::*, sample::select, strategy::ValueTree as _, test_runner::TestRunner};
 
 use super::*;
 
-/// Texts that mean something somewhere in a policy, and some that mean nothing anywhere.
-const WORDS: [&str; 30] = [
+/// A mix of valid and invalid policy values.
+const VALUES: [&str; 30] = [
     "*",
     "",
     "?a*",
@@ -56,72 +56,73 @@ const OPERATORS: [&str; 12] = [
 const KEYS: [&str; 5] =
     ["aws:SourceIp", "s3:prefix", "aws:username", "s3:ExistingObjectTag/ü", "aws:CurrentTime"];
 
-fn word() -> impl Strategy<Value = String> + Clone {
-    prop_oneof![9 => select(&WORDS[..]).prop_map(str::to_owned), 1 => any::<String>()]
+fn value() -> impl Strategy<Value = String> + Clone {
+    prop_oneof![9 => select(&VALUES[..]).prop_map(str::to_owned), 1 => any::<String>()]
 }
 
 /// One value or a list, as JSON.
-fn words(from: impl Strategy<Value = String> + Clone) -> impl Strategy<Value = String> {
+fn json_values(from: impl Strategy<Value = String> + Clone) -> impl Strategy<Value = String> {
     prop_oneof![
-        from.clone().prop_map(|word| serde_json::to_string(&word).unwrap()),
-        prop::collection::vec(from, 1..3).prop_map(|words| serde_json::to_string(&words).unwrap()),
+        from.clone().prop_map(|value| serde_json::to_string(&value).unwrap()),
+        prop::collection::vec(from, 1..3).prop_map(|values| serde_json::to_string(&values).unwrap()),
     ]
 }
 
-fn one_of(words: &'static [&'static str]) -> impl Strategy<Value = String> + Clone {
-    select(words).prop_map(str::to_owned)
+fn one_of(values: &'static [&'static str]) -> impl Strategy<Value = String> + Clone {
+    select(values).prop_map(str::to_owned)
 }
 
-/// Most of these are policies.
+/// Generates policy documents, many of which are valid.
 fn text() -> impl Strategy<Value = String> {
-    let condition = (select(&OPERATORS[..]), select(&KEYS[..]), words(word()))
+    let condition = (select(&OPERATORS[..]), select(&KEYS[..]), json_values(value()))
         .prop_map(|(operator, key, values)| format!(r#"{{"{operator}": {{"{key}": {values}}}}}"#));
     let parts = (
         one_of(&["Allow", "Deny"]),
-        words(one_of(&["*", "123456789012", "arn:aws:iam::123456789012:user/backup"])),
-        words(one_of(&["*", "s3:*", "s3:Get*"])),
-        words(one_of(&["arn:aws:s3:::photos/*", "arn:aws:s3:::photos/${aws:username}/?*"])),
+        json_values(one_of(&["*", "123456789012", "arn:aws:iam::123456789012:user/backup"])),
+        json_values(one_of(&["*", "s3:*", "s3:Get*"])),
+        json_values(one_of(&["arn:aws:s3:::photos/*", "arn:aws:s3:::photos/${aws:username}/?*"])),
         condition,
     );
     parts.prop_map(|(effect, principal, action, resource, condition)| {
-        let who = format!(r#""Effect": "{effect}", "Principal": {{"AWS": {principal}}}"#);
-        let what = format!(r#""Action": {action}, "Resource": {resource}, "Condition": {condition}"#);
-        format!(r#"{{"Version": "2012-10-17", "Statement": [{{{who}, {what}}}]}}"#)
+        let first_elements = format!(r#""Effect": "{effect}", "Principal": {{"AWS": {principal}}}"#);
+        let last_elements =
+            format!(r#""Action": {action}, "Resource": {resource}, "Condition": {condition}"#);
+        format!(r#"{{"Version": "2012-10-17", "Statement": [{{{first_elements}, {last_elements}}}]}}"#)
     })
 }
 
 proptest! {
     #[test]
-    fn what_is_read_is_read_again_from_its_text_and_says_the_same(
-        text in text(), name in word(), key in word(), values in prop::collection::vec((select(&KEYS[..]), word()), 0..4),
+    fn reparsed_policy_gives_same_decision(
+        text in text(), name in value(), key in value(), values in prop::collection::vec((select(&KEYS[..]), value()), 0..4),
     ) {
         let Ok(policy) = Policy::parse(&text, "photos") else { return Ok(()) };
         prop_assert_eq!(policy.text(), &text);
-        let again = Policy::parse(policy.text(), "photos").unwrap();
+        let reparsed = Policy::parse(policy.text(), "photos").unwrap();
         let context = Context::from_iter(values);
         let principal = Principal::AccessKey { account: "123456789012", name: &name };
         let request = Request { principal, action: "s3:GetObject", bucket: "photos", key: Some(&key), context: &context };
-        prop_assert_eq!(policy.decide(&request), again.decide(&request));
-        prop_assert_eq!(policy.is_public(), again.is_public());
+        prop_assert_eq!(policy.decide(&request), reparsed.decide(&request));
+        prop_assert_eq!(policy.is_public(), reparsed.is_public());
     }
 
     #[test]
-    fn no_text_panics(text in any::<String>()) {
+    fn arbitrary_text_is_rejected_without_panic(text in any::<String>()) {
         prop_assert!(Policy::parse(&text, "photos").is_err());
     }
 }
 
 #[test]
-fn most_random_policies_are_policies() {
+fn generator_yields_enough_valid_policies() {
     let mut runner = TestRunner::deterministic();
     let texts = (0..1_000).map(|_| text().new_tree(&mut runner).unwrap().current());
-    let taken = texts.filter(|text| Policy::parse(text, "photos").is_ok()).count();
-    assert!(taken > 200, "{taken}");
+    let valid_count = texts.filter(|text| Policy::parse(text, "photos").is_ok()).count();
+    assert!(valid_count > 200, "{valid_count}");
 }
 
-/// One header in many patterns, each of which would be tried at every place of another.
+/// Substitutes one long header into many patterns, each matched against another long header.
 #[test]
-fn a_request_that_takes_too_long_to_decide_is_denied() {
+fn exhausted_step_budget_denies_request() {
     let patterns = vec!["*${aws:UserAgent}b"; 500];
     let condition =
         format!(r#"{{"StringLike": {{"aws:Referer": {}}}}}"#, serde_json::to_string(&patterns).unwrap());

@@ -1,4 +1,4 @@
-//! What is no policy, and what people are told about it.
+//! Invalid policies and their error messages.
 
 use super::*;
 use crate::{POLICY_BYTES_MAX, TEXT_BYTES_MAX};
@@ -86,37 +86,39 @@ const STATEMENTS: &str = r#"
 "Condition": {"ArnLike": {"aws:SourceArn": "photos"}} | Statement[0].Condition.ArnLike.aws:SourceArn is "photos"; write an ARN of six parts such as "arn:aws:s3:::photos"
 "#;
 
-fn refusal(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     match Policy::parse(text, "photos") {
-        Ok(_) => "it is taken".to_owned(),
+        Ok(_) => "accepted".to_owned(),
         Err(error) => error.to_string(),
     }
 }
 
 #[test]
-fn a_text_that_is_no_policy_is_refused_with_its_reason() {
-    check(TEXTS, |[text, _]| refusal(text));
+fn invalid_document_is_rejected_with_reason() {
+    check(TEXTS, |[text, _]| parse_error(text));
 }
 
 #[test]
-fn a_statement_that_means_nothing_is_refused_with_its_reason() {
-    check(STATEMENTS, |[parts, _]| refusal(&policy("2012-10-17", parts)));
+fn invalid_statement_is_rejected_with_reason() {
+    check(STATEMENTS, |[parts, _]| parse_error(&policy("2012-10-17", parts)));
 }
 
 #[test]
-fn white_space_does_not_count_against_the_size_unless_it_is_in_quotes() {
+fn size_limit_ignores_unquoted_white_space() {
     let too_long = "the policy has more than 20480 bytes, or with its white space more than 65536";
     let statement = r#"{"Effect":"Deny","Principal":"*","Action":"*","Resource":"arn:aws:s3:::photos"}"#;
     let with_id = |id: &str| format!(r#"{{"Id":"{id}","Statement":{statement}}}"#);
-    let room = POLICY_BYTES_MAX - with_id("").len();
-    assert_eq!(refusal(&(with_id(&"a".repeat(room)) + &" ".repeat(1_000))), "it is taken");
-    assert_eq!(refusal(&with_id(&"a".repeat(room + 1))), too_long);
-    assert_eq!(refusal(&with_id(&" ".repeat(room + 1))), too_long);
-    assert_eq!(refusal(&with_id(&format!(r#"\"{}"#, " ".repeat(room - 1)))), too_long);
-    assert_eq!(refusal(&(with_id("") + &" ".repeat(TEXT_BYTES_MAX))), too_long);
+    let id_bytes_max = POLICY_BYTES_MAX - with_id("").len();
+    assert_eq!(parse_error(&(with_id(&"a".repeat(id_bytes_max)) + &" ".repeat(1_000))), "accepted");
+    assert_eq!(parse_error(&with_id(&"a".repeat(id_bytes_max + 1))), too_long);
+    assert_eq!(parse_error(&with_id(&" ".repeat(id_bytes_max + 1))), too_long);
+    assert_eq!(parse_error(&with_id(&format!(r#"\"{}"#, " ".repeat(id_bytes_max - 1)))), too_long);
+    assert_eq!(parse_error(&(with_id("") + &" ".repeat(TEXT_BYTES_MAX))), too_long);
 }
 
 #[test]
-fn deep_nesting_is_refused_and_does_no_harm() {
-    assert!(refusal(&"[".repeat(20_000)).starts_with("the policy cannot be read: recursion limit exceeded"));
+fn deep_nesting_is_rejected() {
+    assert!(
+        parse_error(&"[".repeat(20_000)).starts_with("the policy cannot be read: recursion limit exceeded")
+    );
 }
