@@ -1,6 +1,8 @@
-//! Access control lists of buckets and objects ("Access control list (ACL) overview" in the S3 user guide). Pure.
+//! Access control lists of buckets and objects ("Access control list (ACL) overview" in the S3 user guide).
+//! Pure.
 //!
-//! An ACL only adds to the rights of callers outside the bucket's project. A project's canonical user ID is its id.
+//! An ACL only adds to the rights of callers outside the bucket's project. A project's canonical user ID is
+//! its id.
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -9,7 +11,7 @@ use crate::metadata::records::Owner;
 
 pub(crate) const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 pub(crate) const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
-/// It has no members here.
+/// This group has no members in LightningSTOR.
 const LOG_DELIVERY: &str = "http://acs.amazonaws.com/groups/s3/LogDelivery";
 pub(crate) const GROUPS: [&str; 3] = [ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY];
 
@@ -33,7 +35,7 @@ pub(crate) const GRANT_HEADERS: [(&str, &str); 5] = [
 pub(crate) enum Ownership {
     /// The uploader owns an object, unless it has the ACL `bucket-owner-full-control`.
     BucketOwnerPreferred,
-    /// The uploader always does.
+    /// The uploader always owns the object.
     ObjectWriter,
 }
 
@@ -93,7 +95,8 @@ impl Acl {
         self.grants.iter().any(Grant::is_public)
     }
 
-    /// Whether a caller, who may be anonymous, has a permission. The owner can always read and change the ACL.
+    /// Whether a caller, who may be anonymous, has a permission. The owner can always read and change the
+    /// ACL.
     pub(crate) fn allows(&self, caller: Option<&Owner>, permission: &str, ignores_public: bool) -> bool {
         let is_caller = |grantee: &str| match grantee {
             ALL_USERS => !ignores_public,
@@ -119,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn strangers_get_in_only_by_grants_that_the_public_access_block_covers(
+        fn unlisted_callers_need_a_public_grant(
             grants in prop::collection::vec((select(GRANTEES), select(PERMISSIONS)), 0..5),
             permission in select(PERMISSIONS),
         ) {

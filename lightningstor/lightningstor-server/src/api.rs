@@ -1,7 +1,8 @@
-//! The control API: who may use the object storage, and its disks.
+//! The control API for access keys, buckets and disks.
 //!
-//! What belongs to a project is for its members and for operators ([`owned`]); the rest is for operators alone ([`allow()`]), but for
-//! what signatures are checked with ([`signing_keys`]).
+//! A project's resources are available to its members and to operators ([`owned`]). Everything else is for
+//! operators only ([`authorize_operator()`]), except the signing keys that other services request
+//! ([`signing_keys`]).
 
 mod buckets;
 mod budgets;
@@ -28,7 +29,7 @@ use self::owned::Caller;
 pub(crate) use self::{buckets::BucketsApi, disks::DisksApi, doctor::DoctorApi, system::SystemApi};
 use crate::{
     S3Config, access_keys, clock,
-    commits::{Change, Refused},
+    commits::{Change, CommitError},
     metadata::{
         keys,
         records::{AccessKeyRecord, Account, KeyScope},
@@ -41,11 +42,11 @@ const COMMENT_BYTES_MAX: usize = 256;
 const PREFIX_BYTES_MAX: usize = 1_024;
 const LIFETIME_S_MAX: u64 = 100 * 366 * 86_400;
 const PAGE_MAX: u32 = 1_000;
-/// As many characters as AWS's ids and secrets have; some clients count them.
+/// IDs and secrets have the same lengths as AWS's, because some clients validate them.
 const ID_CHARS: usize = 20;
 const SECRET_CHARS: usize = 40;
 
-/// What every call works with.
+/// The state shared by the RPC handlers.
 #[derive(Debug)]
 pub(crate) struct Api {
     objects: Objects,
@@ -62,12 +63,12 @@ impl Api {
         Self { objects, projects, endpoint, is_endpoint_shared, region: config.region.clone() }
     }
 
-    /// The project of an id or a name, or the caller's own, if they may know of it.
-    async fn project(&self, caller: &Caller, named: &str) -> Result<Project, Status> {
-        let wanted = if named.is_empty() { caller.project() } else { named };
-        let found = self.projects.find(wanted).await.map_err(|error| store_failed(&error))?;
-        found.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
-            Status::not_found(format!("there is no project {wanted:?}; see: photon project list"))
+    /// Finds a project visible to the caller by ID or name. An empty string selects the caller's project.
+    async fn project(&self, caller: &Caller, id_or_name: &str) -> Result<Project, Status> {
+        let reference = if id_or_name.is_empty() { caller.project() } else { id_or_name };
+        let project = self.projects.find(reference).await.map_err(|error| store_status(&error))?;
+        project.filter(|project| caller.sees(&project.id)).ok_or_else(|| {
+            Status::not_found(format!("there is no project {reference:?}; see: photon project list"))
         })
     }
 
@@ -81,8 +82,8 @@ impl Api {
         let project = self.project(caller, &project).await?;
         caller.allow(key_action(is_read_only), &project.id)?;
         if comment.len() > COMMENT_BYTES_MAX {
-            let words = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
-            return Err(Status::invalid_argument(words));
+            let message = format!("comment: {} bytes, expected at most {COMMENT_BYTES_MAX}", comment.len());
+            return Err(Status::invalid_argument(message));
         }
         let id = new_key_id("PK");
         let secret = new_secret();
@@ -102,23 +103,23 @@ impl Api {
             is_viewers: kind == Kind::ViewersKey,
         };
         let key = keys::access_key(&id);
-        let value = metadata_store::encode(&record).map_err(|error| store_failed(&error))?;
+        let value = metadata_store::encode(&record).map_err(|error| store_status(&error))?;
         let change = Change {
             compares: vec![Compare { key: key.clone(), version: Version::ABSENT }],
             writes: vec![Write::Put { key, value }],
             ..Change::default()
         };
-        let created = self.objects.quota_usage.gain(&record.project, kind, &change).await;
-        created.map_err(|error| refused(&error))?;
+        let result = self.objects.quota_usage.commit_create(&record.project, kind, &change).await;
+        result.map_err(|error| commit_status(&error))?;
         Ok(Response::new(CreateAccessKeyResponse {
-            key: Some(self.shown(&id, record)),
+            key: Some(self.key_to_proto(&id, record)),
             secret_key: secret,
             endpoint: self.endpoint.clone(),
             region: self.region.clone(),
         }))
     }
 
-    fn shown(&self, id: &str, record: AccessKeyRecord) -> AccessKey {
+    fn key_to_proto(&self, id: &str, record: AccessKeyRecord) -> AccessKey {
         AccessKey {
             id: id.to_owned(),
             arn: format!("arn:aws:iam::{}:user/{id}", record.account.0),
@@ -136,7 +137,7 @@ impl Api {
     }
 }
 
-/// Nobody creates a key with more rights than their own.
+/// The permission needed to create a key, so that no key has more rights than its creator.
 fn key_action(is_read_only: bool) -> Action {
     if is_read_only { Action::Read } else { Action::Write }
 }
@@ -165,11 +166,11 @@ fn key_scope(request: &CreateScopedAccessKeyRequest) -> Result<KeyScope, &'stati
 }
 
 fn new_key_id(prefix: &str) -> String {
-    format!("{prefix}{}", random(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - prefix.len()))
+    format!("{prefix}{}", random_string(b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", ID_CHARS - prefix.len()))
 }
 
 fn new_secret() -> String {
-    random(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS)
+    random_string(b"abcdefghijkmnpqrstuvwxyz23456789", SECRET_CHARS)
 }
 
 /// Whether the caller's lists include a project's resources.
@@ -177,26 +178,26 @@ fn is_listed(caller: &Caller, project: &str) -> bool {
     project != SYSTEM_PROJECT && caller.sees(project)
 }
 
-/// Random characters of an alphabet of 32, so that no one is likelier than others.
-fn random(alphabet: &[u8; 32], chars: usize) -> String {
+/// Generates a random string. An alphabet of 32 characters avoids modulo bias.
+fn random_string(alphabet: &[u8; 32], chars: usize) -> String {
     let random = std::iter::repeat_with(rand::random::<u8>);
     random.map(|byte| char::from(alphabet[usize::from(byte % 32)])).take(chars).collect()
 }
 
-/// Lets operators do what concerns all projects.
-fn allow<T>(request: &Request<T>, action: Action) -> Result<(), Status> {
+/// Authorizes a cluster-wide operation, which only operators may perform.
+fn authorize_operator<T>(request: &Request<T>, action: Action) -> Result<(), Status> {
     Ok(authorize(principal(request)?, action, &Resource::Disks)?)
 }
 
-fn store_failed(error: &StoreError) -> Status {
-    match error.is_passing() {
+fn store_status(error: &StoreError) -> Status {
+    match error.is_transient() {
         true => Status::unavailable(chain(error).to_string()),
         false => Status::internal(chain(error).to_string()),
     }
 }
 
-/// How many records a page has, and where it begins.
-fn page_of(page_size: u32, page_token: String) -> Result<(usize, Option<Token>), Status> {
+/// Parses pagination fields into a limit and a continuation token.
+fn parse_page(page_size: u32, page_token: String) -> Result<(usize, Option<Token>), Status> {
     let token = Some(page_token).filter(|token| !token.is_empty()).map(|token| token.parse::<Token>());
     let token =
         token.transpose().map_err(|error| Status::invalid_argument(format!("page_token: {error}")))?;
@@ -204,16 +205,16 @@ fn page_of(page_size: u32, page_token: String) -> Result<(usize, Option<Token>),
     Ok((usize::try_from(limit).unwrap_or(usize::MAX), token))
 }
 
-fn refused(refused: &Refused) -> Status {
-    match refused {
-        Refused::Conflict(_) => Status::aborted("conflict with a concurrent change; try again"),
-        Refused::OverBudget(error) => Status::resource_exhausted(error.to_string()),
-        Refused::Full(full) => Status::resource_exhausted(full.to_string()),
-        Refused::Withheld(withheld @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. })) => {
-            Status::resource_exhausted(withheld.to_string())
-        }
-        Refused::Withheld(withheld) => Status::failed_precondition(withheld.to_string()),
-        Refused::Store(error) => store_failed(error),
+fn commit_status(error: &CommitError) -> Status {
+    match error {
+        CommitError::Conflict(_) => Status::aborted("conflict with a concurrent change; try again"),
+        CommitError::OverBudget(error) => Status::resource_exhausted(error.to_string()),
+        CommitError::Full(full) => Status::resource_exhausted(full.to_string()),
+        CommitError::ProjectLimit(
+            error @ (QuotaError::TooMany { .. } | QuotaError::TooManyForViewers { .. }),
+        ) => Status::resource_exhausted(error.to_string()),
+        CommitError::ProjectLimit(error) => Status::failed_precondition(error.to_string()),
+        CommitError::Store(error) => store_status(error),
     }
 }
 
@@ -246,15 +247,16 @@ impl AccessKeys for Api {
     ) -> Result<Response<ListAccessKeysResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListAccessKeysRequest { page_size, page_token } = request.into_inner();
-        let is_seen = |found: &Record| Ok(is_listed(&caller, &found.decode::<AccessKeyRecord>()?.project));
-        let (store, page) = (&self.objects.store, page_of(page_size, page_token)?);
-        let page = owned::page(store, keys::ACCESS_KEYS, page, is_seen).await;
-        let (found, next_page_token) = page.map_err(|error| store_failed(&error))?;
-        let key = |found: &Record| {
-            let id = &found.key[keys::ACCESS_KEYS.len()..];
-            found.decode().map(|record| self.shown(id, record)).map_err(|error| store_failed(&error))
+        let is_visible = |entry: &Record| Ok(is_listed(&caller, &entry.decode::<AccessKeyRecord>()?.project));
+        let store = &self.objects.store;
+        let page = parse_page(page_size, page_token)?;
+        let page = owned::page(store, keys::ACCESS_KEYS, page, is_visible).await;
+        let (entries, next_page_token) = page.map_err(|error| store_status(&error))?;
+        let key = |entry: &Record| {
+            let id = &entry.key[keys::ACCESS_KEYS.len()..];
+            entry.decode().map(|record| self.key_to_proto(id, record)).map_err(|error| store_status(&error))
         };
-        let keys = found.iter().map(key).collect::<Result<_, _>>()?;
+        let keys = entries.iter().map(key).collect::<Result<_, _>>()?;
         Ok(Response::new(ListAccessKeysResponse { keys, next_page_token }))
     }
 
@@ -265,18 +267,18 @@ impl AccessKeys for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let id = request.into_inner().id;
         let key = keys::access_key(&id);
-        let missing =
+        let not_found =
             || Status::not_found(format!("there is no access key {id:?}; see: photon storage key list"));
-        let found = self.objects.store.get(&key, Version::ABSENT).await;
-        let found = found.map_err(|error| store_failed(&error))?.ok_or_else(missing)?;
-        let record = found.decode::<AccessKeyRecord>().map_err(|error| store_failed(&error))?;
+        let entry = self.objects.store.get(&key, Version::ABSENT).await;
+        let entry = entry.map_err(|error| store_status(&error))?.ok_or_else(not_found)?;
+        let record = entry.decode::<AccessKeyRecord>().map_err(|error| store_status(&error))?;
         if !caller.sees(&record.project) {
-            return Err(missing());
+            return Err(not_found());
         }
         if record.reader != Some(caller.principal().to_string()) {
             caller.allow(Action::Write, &record.project)?;
         }
-        access_keys::delete(&self.objects, found).await.map_err(|error| refused(&error))?;
+        access_keys::delete(&self.objects, entry).await.map_err(|error| commit_status(&error))?;
         Ok(Response::new(DeleteAccessKeyResponse {}))
     }
 

@@ -1,8 +1,9 @@
 //! Per-project budgets for metadata, Object Lock retention and concurrent requests.
 //!
-//! Metadata is counted in the usage rows that commits write anyway. A process sums a project's rows, and adds its
-//! own changes in memory. It sums them again only after using a fraction of the remaining budget, so a project far
-//! from its limit causes no scans. Other processes' recent writes can therefore exceed a budget slightly.
+//! Metadata is counted in the usage rows that commits write anyway. A process sums a project's rows, and adds
+//! its own changes in memory. It sums them again only after using a fraction of the remaining budget, so a
+//! project far from its limit causes no scans. Other processes' recent writes can therefore exceed a budget
+//! slightly.
 
 mod activation;
 mod footprint;
@@ -26,10 +27,10 @@ pub(crate) use self::{
 };
 use crate::{
     clock,
-    commits::Refused,
+    commits::CommitError,
     locks::Lock,
-    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
-    quotas::{Books, Quota},
+    metadata::{ServiceStore, encode_replacement, keys, records::BucketRecord},
+    quotas::{BucketUsage, Quota},
 };
 
 const CACHE_TTL: Duration = Duration::from_secs(2);
@@ -45,7 +46,7 @@ pub(crate) type RequestPermit = BudgetPermit<(String, bool)>;
 pub(crate) struct Budgets {
     store: ServiceStore,
     pub(crate) defaults: Defaults,
-    /// Open once all nodes know budgets, sessions and the system project.
+    /// Open once all nodes support budgets, sessions and the system project.
     pub(crate) gate: FeatureGate,
     projects: Mutex<HashMap<String, Arc<Project>>>,
     requests: Budget<(String, bool)>,
@@ -61,7 +62,7 @@ struct Project {
 
 #[derive(Debug, Default)]
 struct LocalChanges {
-    /// Since the last measurement.
+    /// Changes committed since the last measurement.
     committed: Footprint,
     in_flight: Footprint,
 }
@@ -79,7 +80,8 @@ impl Reservation {
         Self { project, growth }
     }
 
-    /// The commit failed. A reservation that is merely dropped counts, since its commit may still succeed.
+    /// Releases the reservation after a failed commit. One that is merely dropped counts as used, since its
+    /// commit may still succeed.
     pub(crate) fn cancel(self) {
         lock(&self.project.local).committed += -self.growth;
     }
@@ -113,24 +115,24 @@ impl Budgets {
     }
 
     /// Reserves metadata for a commit, if the budget allows it.
-    pub(crate) async fn reserve(&self, id: &str, growth: Footprint) -> Result<Reservation, Refused> {
+    pub(crate) async fn reserve(&self, id: &str, growth: Footprint) -> Result<Reservation, CommitError> {
         if growth.non_negative().is_zero() || id == SYSTEM_PROJECT {
             return Ok(self.reserve_unchecked(id, growth));
         }
         let limits = self.limits(id).await?;
         let project = self.project(id);
-        let mut measured = project.measured.lock().await;
+        let mut measurement = project.measured.lock().await;
         let local = project.unmeasured() + growth;
         let assumed =
             Footprint { records: local.records * ASSUMED_WRITERS, bytes: local.bytes * ASSUMED_WRITERS };
         let is_safe = |used| limits.check_growth(used + assumed.non_negative(), growth).is_ok();
-        let used = match *measured {
-            Some((at, used)) if is_safe(used) || at.elapsed() < CACHE_TTL => used,
+        let used = match *measurement {
+            Some((updated_at, used)) if is_safe(used) || updated_at.elapsed() < CACHE_TTL => used,
             _ => {
                 let included = lock(&project.local).committed;
                 let used = Box::pin(self.measure(id)).await?;
                 lock(&project.local).committed += -included;
-                *measured = Some((Instant::now(), used));
+                *measurement = Some((Instant::now(), used));
                 used
             }
         };
@@ -148,16 +150,22 @@ impl Budgets {
         &self,
         bucket: &BucketRecord,
         requested: Option<Lock>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), CommitError> {
         let now = clock::unix_ms();
-        if let Some(lock) = bucket.lock.as_ref().and_then(|config| config.of_new(requested, now)) {
+        if let Some(lock) =
+            bucket.lock.as_ref().and_then(|config| config.lock_for_new_version(requested, now))
+        {
             self.limits(&bucket.project).await?.check_retention(bucket, &lock, now)?;
         }
         Ok(())
     }
 
     /// Takes a request slot. Anonymous requests have their own, so that visitors cannot lock a project out.
-    pub(crate) async fn admit_request(&self, id: &str, is_anonymous: bool) -> Result<RequestPermit, Refused> {
+    pub(crate) async fn admit_request(
+        &self,
+        id: &str,
+        is_anonymous: bool,
+    ) -> Result<RequestPermit, CommitError> {
         let key = (id.to_owned(), is_anonymous);
         let permit = match self.limits(id).await?.requests {
             Some(limit) => self.requests.try_acquire(key, usize::try_from(limit).unwrap_or(usize::MAX)),
@@ -170,9 +178,9 @@ impl Budgets {
     pub(crate) async fn limits(&self, id: &str) -> Result<Limits, StoreError> {
         let project = self.project(id);
         let cached = match &mut *lock(&project.settings) {
-            Some((at, limits, quota)) if at.elapsed() < CACHE_TTL => Some((*limits, *quota)),
-            Some((at, ..)) if at.elapsed() < 2 * CACHE_TTL => {
-                *at = Instant::now();
+            Some((updated_at, limits, quota)) if updated_at.elapsed() < CACHE_TTL => Some((*limits, *quota)),
+            Some((updated_at, ..)) if updated_at.elapsed() < 2 * CACHE_TTL => {
+                *updated_at = Instant::now();
                 None
             }
             _ => None,
@@ -215,7 +223,7 @@ impl Budgets {
         let new = old.merge(update);
         if new != old {
             let key = keys::project_budget(id);
-            let value = replacing(&self.store, &key, &new).await?;
+            let value = encode_replacement(&self.store, &key, &new).await?;
             self.store.compare_and_set(&key, version, value).await?;
         }
         self.reload(id).await
@@ -231,12 +239,12 @@ impl Budgets {
             for record in &page.records {
                 let bucket: BucketRecord = record.decode()?;
                 if bucket.project == id {
-                    used += Footprint::of(charge_for(record.value.len()));
-                    reads.push(Books::read(&self.store, bucket.id));
+                    used += Footprint::from_charge(charge_for(record.value.len()));
+                    reads.push(BucketUsage::read(&self.store, bucket.id));
                 }
             }
-            for books in try_join_all(reads).await? {
-                used += books.footprint();
+            for bucket_usage in try_join_all(reads).await? {
+                used += bucket_usage.footprint();
             }
             token = page.next;
             if token.is_none() {

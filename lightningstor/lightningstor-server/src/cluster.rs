@@ -1,4 +1,4 @@
-//! The cluster's disks and placement map: a watched local copy, and operations that change it.
+//! The cluster's disks and placement map: a watched local cache, and operations that change them.
 
 mod join;
 mod placement_controller;
@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::placement::{ErasureCode, GROUPS, Group, Map, Member, State, next};
+use crate::placement::{ErasureCode, GROUPS, Group, Map, Member, State, next_map};
 use lightningstor_extents::DiskId;
 use metadata_store::{Cache, CacheLimits, MetadataStore, Snapshot, StoreError, Version};
 use photon_runtime::errors::chain;
@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
-    join::{Joining, OwnPlace, what_to_do},
+    join::{DiskRegistrar, NodeLocation, failed_disk_advice},
     placement_controller::PlacementController,
 };
 use crate::metadata::{
@@ -24,10 +24,10 @@ use crate::metadata::{
     records::{DiskRecord, DiskState, PlacementRecord},
 };
 
-/// How often a change is decided again because somebody else was first.
+/// The maximum number of compare-and-swap attempts.
 const ATTEMPTS_MAX: usize = 100;
 
-/// What is known of the disks. Clones share the copy.
+/// A handle to the cluster state. Clones share the cache.
 #[derive(Debug, Clone)]
 pub(crate) struct Cluster(Arc<Inner>);
 
@@ -38,12 +38,12 @@ struct Inner {
     view: watch::Sender<Arc<View>>,
 }
 
-/// The disks as they are at one moment.
+/// A snapshot of the disks and the placement map.
 #[derive(Debug, Default)]
 pub(crate) struct View {
     pub(crate) disks: BTreeMap<DiskId, KnownDisk>,
     pub(crate) map: Arc<Map<DiskId>>,
-    placement: Version,
+    placement_version: Version,
 }
 
 /// A disk of the cluster.
@@ -55,93 +55,100 @@ pub(crate) struct KnownDisk {
 }
 
 impl View {
-    /// What the plan needs to know of the disks.
+    /// The disks as input for the placement planner.
     pub(crate) fn members(&self) -> Vec<Member<DiskId>> {
-        let member = |(disk, known): (&DiskId, &KnownDisk)| Member {
+        let member = |(disk, info): (&DiskId, &KnownDisk)| Member {
             disk: *disk,
-            machine: known.address.to_string(),
-            zone: known.record.zone.clone(),
-            weight: (known.record.bytes >> 30).max(1),
-            state: match known.record.state {
-                DiskState::Draining if known.record.reduces_redundancy => State::Leaving,
+            node: info.address.to_string(),
+            zone: info.record.zone.clone(),
+            weight: (info.record.bytes >> 30).max(1),
+            state: match info.record.state {
+                DiskState::Draining if info.record.reduces_redundancy => State::Leaving,
                 state => state.into(),
             },
         };
         self.disks.iter().map(member).collect()
     }
 
-    /// Disks that have data which can be read: all but those that are away.
-    pub(crate) fn with_data(&self) -> impl Iterator<Item = DiskId> {
-        self.disks.iter().filter(|(_, known)| known.record.state != DiskState::Away).map(|(disk, _)| *disk)
+    /// The disks that can be read: all except those marked offline.
+    pub(crate) fn readable_disks(&self) -> impl Iterator<Item = DiskId> {
+        self.disks.iter().filter(|(_, info)| info.record.state != DiskState::Away).map(|(disk, _)| *disk)
     }
 
     /// Whether a disk's process reports that nothing can be written to it.
     pub(crate) fn has_failed(&self, disk: DiskId) -> bool {
-        self.disks.get(&disk).is_some_and(|known| known.record.failure.is_some())
+        self.disks.get(&disk).is_some_and(|info| info.record.failure.is_some())
     }
 
-    /// Whether other disks can take all that a disk has. Groups that are filling are looked at once they are done.
-    pub(crate) fn can_empty(&self, disk: DiskId, reduces_redundancy: bool) -> bool {
+    /// Whether other disks can take over all of a disk's data. Groups that are backfilling are reassigned
+    /// later, and are ignored.
+    pub(crate) fn can_drain(&self, disk: DiskId, reduces_redundancy: bool) -> bool {
         let state = if reduces_redundancy { State::Leaving } else { State::Draining };
         let mut members = self.members();
         members.iter_mut().filter(|member| member.disk == disk).for_each(|member| member.state = state);
-        let map = next(&self.map, &members);
+        let map = next_map(&self.map, &members);
         let groups = map.as_ref().unwrap_or(&self.map).groups();
-        let keeps = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.disk == disk);
+        let uses_disk = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.disk == disk);
         let is_filling = |group: &Group<DiskId>| group.iter().flatten().any(|slot| slot.is_filling);
-        !groups.iter().any(|group| keeps(group) && !is_filling(group))
+        !groups.iter().any(|group| uses_disk(group) && !is_filling(group))
     }
 
-    /// Whether all data has a disk to go to.
+    /// Whether every placement group has a disk.
     fn is_placed(&self) -> bool {
         self.map.groups().iter().all(|group| group[..ErasureCode::Copies.slots()].iter().any(Option::is_some))
     }
 
-    /// Nodes with disks that get new data.
+    /// The number of nodes with disks that accept new data.
     pub(crate) fn nodes(&self) -> usize {
-        self.count_nodes(self.used())
+        self.count_nodes(self.active_disks())
     }
 
     fn count_nodes(&self, disks: impl Iterator<Item = DiskId>) -> usize {
         disks.filter_map(|disk| Some(&self.disks.get(&disk)?.address)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether blocks of a group are on fewer nodes than their code calls for, in a cloud of so many `nodes`.
-    pub(crate) fn is_crowded(&self, group: usize, code: ErasureCode, nodes: usize) -> bool {
-        let wanted = if code == ErasureCode::Copies { nodes.min(code.slots()) } else { code.slots() };
+    /// Whether a group's blocks span fewer nodes than their code requires, in a cluster of `nodes` nodes.
+    pub(crate) fn spans_too_few_nodes(&self, group: usize, code: ErasureCode, nodes: usize) -> bool {
+        let required = if code == ErasureCode::Copies { nodes.min(code.slots()) } else { code.slots() };
         let disks = self.map.groups()[group][..code.slots()].iter().flatten().map(|slot| slot.disk);
-        nodes > 1 && self.count_nodes(disks) < wanted
+        nodes > 1 && self.count_nodes(disks) < required
     }
 
-    /// Nodes that are to stay, or disks if there is one node. Those that are away or have failed count: they may come back.
+    /// The number of nodes that are not draining, or of disks if there is only one node. Offline and failed
+    /// disks count, because they may return.
     pub(crate) fn failure_domains(&self) -> usize {
-        let staying = self.disks.iter().filter(|(_, known)| known.record.state != DiskState::Draining);
-        match self.count_nodes(staying.clone().map(|(disk, _)| *disk)) {
-            1 => staying.count(),
+        let remaining = self.disks.iter().filter(|(_, info)| info.record.state != DiskState::Draining);
+        match self.count_nodes(remaining.clone().map(|(disk, _)| *disk)) {
+            1 => remaining.count(),
             nodes => nodes,
         }
     }
 
-    /// The code of new data: the wanted one, or else one that tolerates as many losses with the machines that there are.
-    pub(crate) fn code(&self, wanted: ErasureCode) -> ErasureCode {
+    /// The code for new data: `preferred` if the cluster has enough failure domains, otherwise replication.
+    pub(crate) fn code(&self, preferred: ErasureCode) -> ErasureCode {
         let fits = |code: ErasureCode| {
             self.map.groups().iter().all(|group| group[..code.slots()].iter().all(Option::is_some))
         };
-        if self.apart(|_| true) >= wanted.slots() && fits(wanted) { wanted } else { ErasureCode::Copies }
+        if self.count_active_domains(|_| true) >= preferred.slots() && fits(preferred) {
+            preferred
+        } else {
+            ErasureCode::Copies
+        }
     }
 
-    /// Disks that get new data.
-    pub(crate) fn used(&self) -> impl Iterator<Item = DiskId> {
-        self.disks.iter().filter(|(_, known)| known.record.state == DiskState::Used).map(|(disk, _)| *disk)
+    /// The disks that accept new data.
+    pub(crate) fn active_disks(&self) -> impl Iterator<Item = DiskId> {
+        self.disks.iter().filter(|(_, info)| info.record.state == DiskState::Used).map(|(disk, _)| *disk)
     }
 
-    /// How many shards can be lost one by one: machines that have such disks; of a single one, its disks.
-    pub(crate) fn apart(&self, is_such: impl Fn(DiskId) -> bool) -> usize {
-        let disks = || self.used().filter_map(|disk| Some((disk, &self.disks.get(&disk)?.address)));
+    /// Counts the nodes with an active disk that matches `predicate`. In a single-node cluster, counts the
+    /// matching disks.
+    pub(crate) fn count_active_domains(&self, predicate: impl Fn(DiskId) -> bool) -> usize {
+        let disks = || self.active_disks().filter_map(|disk| Some((disk, &self.disks.get(&disk)?.address)));
         match disks().map(|(_, address)| address).collect::<BTreeSet<_>>().len() {
-            1 => disks().filter(|(disk, _)| is_such(*disk)).count(),
+            1 => disks().filter(|(disk, _)| predicate(*disk)).count(),
             _ => disks()
-                .filter(|(disk, _)| is_such(*disk))
+                .filter(|(disk, _)| predicate(*disk))
                 .map(|(_, address)| address)
                 .collect::<BTreeSet<_>>()
                 .len(),
@@ -150,19 +157,19 @@ impl View {
 }
 
 impl Cluster {
-    /// An empty copy, which [`Cluster::run`] keeps up to date.
+    /// Creates an empty view, which [`Cluster::run`] keeps up to date.
     pub(crate) fn new(store: ServiceStore) -> Self {
         let backend: Arc<dyn MetadataStore> = Arc::new(store.clone());
         let records = Cache::start(backend, keys::CLUSTER, CacheLimits::default());
         Self(Arc::new(Inner { store, records, view: watch::Sender::default() }))
     }
 
-    /// Follows the records until the process ends.
+    /// Rebuilds the view whenever the records change, until shutdown.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut versions = self.0.records.versions();
         loop {
             versions.borrow_and_update();
-            match view(&self.0.records.snapshot(), &self.view()) {
+            match build_view(&self.0.records.snapshot(), &self.view()) {
                 Ok(view) => drop(self.0.view.send_replace(Arc::new(view))),
                 Err(error) => tracing::error!(error = %chain(&error), "the records of disks cannot be read"),
             }
@@ -173,17 +180,17 @@ impl Cluster {
         }
     }
 
-    /// What is known now.
+    /// Returns the current view.
     pub(crate) fn view(&self) -> Arc<View> {
         Arc::clone(&self.0.view.borrow())
     }
 
-    /// Tells of each change.
+    /// Subscribes to view changes.
     pub(crate) fn views(&self) -> watch::Receiver<Arc<View>> {
         self.0.view.subscribe()
     }
 
-    /// Changes the record of a disk; `None` deletes it. Where there is none, nothing.
+    /// Updates a disk's record, or deletes it if `change` returns `None`. Does nothing for an unknown disk.
     pub(crate) async fn change_disk(
         &self,
         disk: DiskId,
@@ -191,42 +198,44 @@ impl Cluster {
     ) -> Result<(), StoreError> {
         let key = keys::disk(disk);
         for _ in 0..ATTEMPTS_MAX {
-            let Some(found) = self.0.store.get(&key, Version::ABSENT).await? else { return Ok(()) };
-            let before: DiskRecord = found.decode()?;
-            let written = match change(before.clone()) {
+            let Some(entry) = self.0.store.get(&key, Version::ABSENT).await? else { return Ok(()) };
+            let before: DiskRecord = entry.decode()?;
+            let result = match change(before.clone()) {
                 Some(after) if after == before => return Ok(()),
                 Some(after) => {
-                    let value = metadata_store::rewrite(&key, &after, &found.value)?;
-                    self.0.store.compare_and_set(&key, found.version, value).await
+                    let value = metadata_store::rewrite(&key, &after, &entry.value)?;
+                    self.0.store.compare_and_set(&key, entry.version, value).await
                 }
-                None => self.0.store.compare_and_delete(&key, found.version).await,
+                None => self.0.store.compare_and_delete(&key, entry.version).await,
             };
-            match written {
+            match result {
                 Err(StoreError::Conflict(_)) => {}
-                written => return written.map(drop),
+                result => return result.map(drop),
             }
         }
         Err(StoreError::unavailable("too many concurrent changes to the disk"))
     }
 
-    /// Replaces the map that the view has; `false`: somebody else was first.
+    /// Replaces the placement map. Returns false if it has changed since `view`.
     async fn put_map(&self, view: &View, map: &Map<DiskId>) -> Result<bool, StoreError> {
-        let value = metadata_store::encode(&PlacementRecord::of(map))?;
-        match self.0.store.compare_and_set(keys::PLACEMENT, view.placement, value).await {
+        let value = metadata_store::encode(&PlacementRecord::from_map(map))?;
+        match self.0.store.compare_and_set(keys::PLACEMENT, view.placement_version, value).await {
             Ok(_) => Ok(true),
             Err(StoreError::Conflict(_)) => Ok(false),
             Err(error) => Err(error),
         }
     }
 
-    /// Notes that a disk has all data of these groups, as far as they are assigned to it.
-    pub(crate) async fn finish(&self, disk: DiskId, groups: &[usize]) -> Result<(), StoreError> {
+    /// Marks a disk's slots in these groups as fully backfilled.
+    pub(crate) async fn finish_backfill(&self, disk: DiskId, groups: &[usize]) -> Result<(), StoreError> {
         for _ in 0..ATTEMPTS_MAX {
-            let (mut map, mut view) = (Map::default(), View::default());
-            if let Some(found) = self.0.store.get(keys::PLACEMENT, Version::ABSENT).await? {
-                (map, view.placement) = (found.decode::<PlacementRecord>()?.map()?, found.version);
+            let mut map = Map::default();
+            let mut view = View::default();
+            if let Some(entry) = self.0.store.get(keys::PLACEMENT, Version::ABSENT).await? {
+                map = entry.decode::<PlacementRecord>()?.to_map()?;
+                view.placement_version = entry.version;
             }
-            if !map.finish(disk, groups) || self.put_map(&view, &map).await? {
+            if !map.finish_backfill(disk, groups) || self.put_map(&view, &map).await? {
                 return Ok(());
             }
         }
@@ -234,19 +243,23 @@ impl Cluster {
     }
 }
 
-/// Reads the records. The map is read anew only if it has changed.
-fn view(records: &Snapshot, before: &View) -> Result<View, StoreError> {
-    let mut view = View { disks: BTreeMap::new(), map: Arc::clone(&before.map), placement: before.placement };
-    for found in records.under(keys::DISKS) {
-        let record: DiskRecord = found.decode()?;
+/// Builds a view from the records. The map is decoded only if it has changed.
+fn build_view(records: &Snapshot, previous: &View) -> Result<View, StoreError> {
+    let mut view = View {
+        disks: BTreeMap::new(),
+        map: Arc::clone(&previous.map),
+        placement_version: previous.placement_version,
+    };
+    for entry in records.under(keys::DISKS) {
+        let record: DiskRecord = entry.decode()?;
         let address = record.address.as_str().into();
-        view.disks.insert(keys::disk_id(&found.key)?, KnownDisk { address, record });
+        view.disks.insert(keys::disk_id(&entry.key)?, KnownDisk { address, record });
     }
-    if let Some(found) = records.get(keys::PLACEMENT)
-        && found.version != before.placement
+    if let Some(entry) = records.get(keys::PLACEMENT)
+        && entry.version != previous.placement_version
     {
-        view.map = Arc::new(found.decode::<PlacementRecord>()?.map()?);
-        view.placement = found.version;
+        view.map = Arc::new(entry.decode::<PlacementRecord>()?.to_map()?);
+        view.placement_version = entry.version;
     }
     Ok(view)
 }
@@ -254,29 +267,30 @@ fn view(records: &Snapshot, before: &View) -> Result<View, StoreError> {
 impl From<DiskState> for State {
     fn from(state: DiskState) -> Self {
         match state {
-            DiskState::Used => Self::Used,
+            DiskState::Used => Self::Active,
             DiskState::Draining => Self::Draining,
-            DiskState::Away => Self::Away,
+            DiskState::Away => Self::Offline,
             DiskState::Failed => Self::Failed,
         }
     }
 }
 
 impl PlacementRecord {
-    fn of(map: &Map<DiskId>) -> Self {
+    fn from_map(map: &Map<DiskId>) -> Self {
         let mut disks: Vec<DiskId> = Vec::new();
         let mut number = |disk: DiskId| {
-            let at = disks.iter().position(|known| *known == disk).unwrap_or_else(|| {
+            let index = disks.iter().position(|other| *other == disk).unwrap_or_else(|| {
                 disks.push(disk);
                 disks.len() - 1
             });
-            u16::try_from(at).unwrap_or(u16::MAX)
+            u16::try_from(index).unwrap_or(u16::MAX)
         };
-        let (mut groups, mut filling) = (Vec::with_capacity(GROUPS), Vec::new());
+        let mut groups = Vec::with_capacity(GROUPS);
+        let mut filling = Vec::new();
         for (group, slots) in (0..).zip(map.groups()) {
-            for (place, slot) in (0..).zip(slots) {
+            for (slot_index, slot) in (0..).zip(slots) {
                 if let Some(slot) = slot.filter(|slot| slot.is_filling) {
-                    filling.push((group, place, slot.former.map(&mut number)));
+                    filling.push((group, slot_index, slot.former.map(&mut number)));
                 }
             }
             groups.push(slots.iter().map(|slot| slot.map(|slot| number(slot.disk))).collect());
@@ -284,12 +298,12 @@ impl PlacementRecord {
         Self { disks: disks.iter().map(DiskId::to_string).collect(), groups, filling }
     }
 
-    fn map(&self) -> Result<Map<DiskId>, StoreError> {
+    fn to_map(&self) -> Result<Map<DiskId>, StoreError> {
         use crate::placement::{SLOTS, Slot};
 
-        let wrong = || StoreError::corrupt(keys::PLACEMENT, "it refers to unknown disks");
+        let corrupt = || StoreError::corrupt(keys::PLACEMENT, "it refers to unknown disks");
         let disks = self.disks.iter().map(|id| keys::parse_disk(id)).collect::<Result<Vec<_>, _>>()?;
-        let disk = |number: u16| disks.get(usize::from(number)).copied().ok_or_else(wrong);
+        let disk = |number: u16| disks.get(usize::from(number)).copied().ok_or_else(corrupt);
         let mut groups = vec![[None; SLOTS]; GROUPS];
         for (group, numbers) in groups.iter_mut().zip(&self.groups) {
             for (slot, number) in group.iter_mut().zip(numbers) {
@@ -297,11 +311,12 @@ impl PlacementRecord {
                 *slot = disk.map(|disk| Slot { disk, is_filling: false, former: None });
             }
         }
-        for (group, place, former) in &self.filling {
+        for (group, slot_index, former) in &self.filling {
             let slots =
-                groups.get_mut(usize::from(*group)).and_then(|slots| slots.get_mut(usize::from(*place)));
-            let slot = slots.and_then(Option::as_mut).ok_or_else(wrong)?;
-            (slot.is_filling, slot.former) = (true, former.map(disk).transpose()?);
+                groups.get_mut(usize::from(*group)).and_then(|slots| slots.get_mut(usize::from(*slot_index)));
+            let slot = slots.and_then(Option::as_mut).ok_or_else(corrupt)?;
+            slot.former = former.map(disk).transpose()?;
+            slot.is_filling = true;
         }
         Ok(Map::new(groups))
     }
@@ -316,24 +331,24 @@ mod tests {
     }
 
     #[test]
-    fn map_is_read_back_from_its_record_while_disks_are_filling() {
+    fn map_with_backfilling_slots_round_trips() {
         let member = |number: u8| Member {
             disk: disk(number),
-            machine: number.to_string(),
+            node: number.to_string(),
             zone: String::new(),
             weight: 1,
-            state: State::Used,
+            state: State::Active,
         };
         let mut members: Vec<_> = (0..7).map(member).collect();
-        let mut map = next(&Map::default(), &members[..6]).unwrap();
+        let mut map = next_map(&Map::default(), &members[..6]).unwrap();
         let all: Vec<_> = (0..GROUPS).collect();
-        assert!((1..6).all(|number| map.finish(disk(number), &all)));
-        members[2].state = State::Away;
-        let map = next(&map, &members).unwrap();
-        let record = PlacementRecord::of(&map);
-        assert_eq!(record.map().unwrap(), map);
+        assert!((1..6).all(|number| map.finish_backfill(disk(number), &all)));
+        members[2].state = State::Offline;
+        let map = next_map(&map, &members).unwrap();
+        let record = PlacementRecord::from_map(&map);
+        assert_eq!(record.to_map().unwrap(), map);
         assert!(metadata_store::encode(&record).unwrap().len() < 64 << 10);
-        let wrong = PlacementRecord { disks: Vec::new(), ..record };
-        wrong.map().unwrap_err();
+        let corrupt = PlacementRecord { disks: Vec::new(), ..record };
+        corrupt.to_map().unwrap_err();
     }
 }

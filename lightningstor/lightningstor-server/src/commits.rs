@@ -1,8 +1,8 @@
-//! Changes that wait together share a commit: one round through the database for all of them.
+//! Group commit: queued changes share one metadata transaction.
 //!
-//! A change is whole or not at all, as if it were alone. Where the database refuses a commit, it says which compares did not
-//! hold; the changes that have them are refused, and the others go into the next one. Where it does not say whose fault it is, each
-//! change is tried by itself.
+//! Each change is atomic, and succeeds or fails as if it were alone. When the database reports failed
+//! compares, only the changes that own them are rejected, and the others join the next commit. When an error
+//! does not identify its cause, each change is retried separately.
 
 mod delay;
 mod group;
@@ -26,42 +26,42 @@ use crate::{
     metadata::{ServiceStore, head::Head, keys},
     metrics::CommitMetrics,
     quota_usage::QuotaError,
-    quotas::{self, Full, ProjectQuotas, RecentlyFull, Unsettled},
+    quotas::{self, AllowanceError, ProjectQuotas, QuotaExceeded, RecentlyFull},
     usage::{Rows, Usage},
 };
 
-/// Changes that wait.
+/// The maximum number of queued changes.
 const QUEUE_MAX: usize = 4_096;
-/// Commits under way. While one is being synced, the next one gathers.
-const RUNNING_MAX: usize = 2;
+/// The next commit can start while the previous one is being synced.
+const IN_FLIGHT_MAX: usize = 2;
 
-/// Writes that take effect in one step, if all compares hold.
+/// Writes that are applied atomically if all compares hold.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Change {
     pub(crate) compares: Vec<Compare>,
-    /// Prefixes under which there must be nothing.
+    /// Prefixes that must have no keys.
     pub(crate) nothing_under: Vec<String>,
     pub(crate) writes: Vec<Write>,
-    /// What buckets hold more or less afterwards.
+    /// The change in each bucket's usage.
     pub(crate) usage: Vec<(Uuid, Usage)>,
     /// The change of each bucket's metadata. These buckets are also in `usage`.
     pub(crate) charges: Vec<(Uuid, Footprint)>,
-    /// It gets a commit of its own, because one that it shared was refused.
+    /// Commit this change separately, because a shared commit with it failed.
     pub(crate) is_alone: bool,
 }
 
-/// Why a change did not take effect.
+/// An error while committing a change.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(crate) enum Refused {
-    /// Something is not as the change wants it.
+pub(crate) enum CommitError {
+    /// A compare failed.
     #[error("{0}")]
     Conflict(Conflict),
-    /// A bucket has no room for it.
+    /// The change exceeds a size or object quota.
     #[error("{0}")]
-    Full(Full),
-    /// A project may not have it.
+    Full(QuotaExceeded),
+    /// The project is closed, or a limit on its buckets or access keys prevents the change.
     #[error(transparent)]
-    Withheld(#[from] QuotaError),
+    ProjectLimit(#[from] QuotaError),
     #[error(transparent)]
     OverBudget(#[from] BudgetError),
     /// The store failed.
@@ -69,163 +69,171 @@ pub(crate) enum Refused {
     Store(#[source] Arc<StoreError>),
 }
 
-impl From<StoreError> for Refused {
+impl From<StoreError> for CommitError {
     fn from(error: StoreError) -> Self {
         Self::Store(Arc::new(error))
     }
 }
 
 #[derive(Debug)]
-struct Pending {
+struct QueuedChange {
     change: Change,
-    answer: oneshot::Sender<Result<Version, Refused>>,
+    reply: oneshot::Sender<Result<Version, CommitError>>,
 }
 
-/// Takes changes. Clones hand them to the same task.
+/// A cloneable handle that submits changes to the [`Committer`].
 #[derive(Debug, Clone)]
 pub(crate) struct Commits {
-    queue: mpsc::Sender<Pending>,
-    pub(crate) lately_full: RecentlyFull,
+    queue: mpsc::Sender<QueuedChange>,
+    pub(crate) recently_full: RecentlyFull,
     pub(crate) project_quotas: ProjectQuotas,
 }
 
 impl Commits {
-    /// Gives the sender, and the task that carries changes out. No other process has this name.
+    /// Returns the handle and the task that commits its changes. `name` must be unique among processes.
     pub(crate) fn new(store: ServiceStore, name: &str) -> (Self, Committer) {
-        let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        let rows = (0..RUNNING_MAX).map(|turn| Rows::new(format!("{name}-{turn}"))).collect();
+        let (queue, receiver) = mpsc::channel(QUEUE_MAX);
+        let rows = (0..IN_FLIGHT_MAX).map(|slot| Rows::new(format!("{name}-{slot}"))).collect();
         let project_quotas = ProjectQuotas::new(store.clone());
-        let committer = Committer { store, waiting, rows, metrics: CommitMetrics::default() };
-        (Self { queue, lately_full: RecentlyFull::default(), project_quotas }, committer)
+        let committer = Committer { store, receiver, idle_rows: rows, metrics: CommitMetrics::default() };
+        (Self { queue, recently_full: RecentlyFull::default(), project_quotas }, committer)
     }
 
-    /// Carries a change out; returns its version.
-    pub(crate) async fn commit(&self, change: Change) -> Result<Version, Refused> {
-        let ended = || Refused::Store(Arc::new(StoreError::unavailable("the process is shutting down")));
-        let (answer, outcome) = oneshot::channel();
-        self.queue.send(Pending { change, answer }).await.map_err(|_ended| ended())?;
-        let outcome = outcome.await.unwrap_or_else(|_ended| Err(ended()));
-        if let Err(Refused::Full(full)) = &outcome {
-            self.lately_full.note(full.bucket);
+    /// Commits a change and returns its version.
+    pub(crate) async fn commit(&self, change: Change) -> Result<Version, CommitError> {
+        let shutdown_error =
+            || CommitError::Store(Arc::new(StoreError::unavailable("the process is shutting down")));
+        let (reply, outcome) = oneshot::channel();
+        self.queue.send(QueuedChange { change, reply }).await.map_err(|_closed| shutdown_error())?;
+        let outcome = outcome.await.unwrap_or_else(|_closed| Err(shutdown_error()));
+        if let Err(CommitError::Full(full)) = &outcome {
+            self.recently_full.record_rejection(full.bucket);
         }
         outcome
     }
 
     /// Queues a change without waiting for it. It is dropped if the queue is full.
     pub(crate) fn commit_in_background(&self, change: Change) {
-        let (answer, _outcome) = oneshot::channel();
-        drop(self.queue.try_send(Pending { change, answer }));
+        let (reply, _outcome) = oneshot::channel();
+        drop(self.queue.try_send(QueuedChange { change, reply }));
     }
 
-    /// Carries out a change that was decided by what was there. `None`: somebody else was first, so it has to be decided again.
-    pub(crate) async fn try_commit(&self, change: Change) -> Result<Option<Version>, Refused> {
+    /// Commits an optimistic change. Returns `None` on a conflict, after which the caller must read and
+    /// decide again.
+    pub(crate) async fn try_commit(&self, change: Change) -> Result<Option<Version>, CommitError> {
         match self.commit(change).await {
-            Err(Refused::Conflict(_)) => Ok(None),
+            Err(CommitError::Conflict(_)) => Ok(None),
             outcome => outcome.map(Some),
         }
     }
 }
 
-/// Where changes become commits.
+/// The task that groups changes into commits.
 #[derive(Debug)]
 pub(crate) struct Committer {
     store: ServiceStore,
-    waiting: mpsc::Receiver<Pending>,
-    /// Those that no commit under way writes.
-    rows: Vec<Rows>,
+    receiver: mpsc::Receiver<QueuedChange>,
+    /// The sets of usage rows that no in-flight commit uses.
+    idle_rows: Vec<Rows>,
     pub(crate) metrics: CommitMetrics,
 }
 
-type Answered = (Group<Pending>, Rows, Result<Version, Unsettled>);
+type FinishedCommit = (Group<QueuedChange>, Rows, Result<Version, AllowanceError>);
 
 impl Committer {
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let mut queue = Vec::new();
-        let mut running: FuturesUnordered<BoxFuture<'static, Answered>> = FuturesUnordered::new();
-        let mut busy = group::Busy::default();
+        let mut in_flight: FuturesUnordered<BoxFuture<'static, FinishedCommit>> = FuturesUnordered::new();
+        let mut busy_keys = group::BusyKeys::default();
         let mut is_open = true;
-        let (mut delay, mut changes_running) = (CommitDelay::default(), 0);
+        let mut delay = CommitDelay::default();
+        let mut changes_in_flight = 0;
         loop {
             let now = Instant::now();
             let deadline =
-                if is_open && !self.rows.is_empty() { delay.deadline(queue.len(), now) } else { None };
+                if is_open && !self.idle_rows.is_empty() { delay.deadline(queue.len(), now) } else { None };
             while deadline.is_none()
-                && let Some(rows) = self.rows.pop()
+                && let Some(rows) = self.idle_rows.pop()
             {
-                let Some(group) = Group::gather(&mut queue, &mut busy, |pending: &Pending| &pending.change)
+                let Some(group) =
+                    Group::gather(&mut queue, &mut busy_keys, |pending: &QueuedChange| &pending.change)
                 else {
-                    self.rows.push(rows);
+                    self.idle_rows.push(rows);
                     break;
                 };
-                let (metrics, changes) = (self.metrics.clone(), group.members.len());
-                changes_running += changes;
-                running.push(metrics.count(changes, carry_out(self.store.clone(), group, rows)).boxed());
+                let metrics = self.metrics.clone();
+                let changes = group.members.len();
+                changes_in_flight += changes;
+                let group_commit = commit_group(self.store.clone(), group, rows);
+                in_flight.push(metrics.measure(changes, group_commit).boxed());
             }
-            if !is_open && running.is_empty() {
+            if !is_open && in_flight.is_empty() {
                 return;
             }
             tokio::select! {
-                () = stop.cancelled(), if running.is_empty() && queue.is_empty() => return,
+                () = stop.cancelled(), if in_flight.is_empty() && queue.is_empty() => return,
                 () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
-                next = self.waiting.recv(), if is_open && queue.len() < QUEUE_MAX => match next {
+                next = self.receiver.recv(), if is_open && queue.len() < QUEUE_MAX => match next {
                     Some(pending) => {
                         queue.push(pending);
-                        while queue.len() < QUEUE_MAX && let Ok(pending) = self.waiting.try_recv() {
+                        while queue.len() < QUEUE_MAX && let Ok(pending) = self.receiver.try_recv() {
                             queue.push(pending);
                         }
                     }
                     None => is_open = false,
                 },
-                Some((group, rows, outcome)) = running.next() => {
-                    self.rows.push(rows);
-                    delay.observe(changes_running + queue.len());
-                    changes_running -= group.members.len();
-                    busy.release(&group);
-                    answer(group, outcome, &mut queue);
+                Some((group, rows, outcome)) = in_flight.next() => {
+                    self.idle_rows.push(rows);
+                    delay.observe(changes_in_flight + queue.len());
+                    changes_in_flight -= group.members.len();
+                    busy_keys.release(&group);
+                    finish_group(group, outcome, &mut queue);
                 }
             }
         }
     }
 }
 
-async fn carry_out(store: ServiceStore, group: Group<Pending>, mut rows: Rows) -> Answered {
+async fn commit_group(store: ServiceStore, group: Group<QueuedChange>, mut rows: Rows) -> FinishedCommit {
     let outcome = commit(&store, &group.change, &mut rows).await;
     (group, rows, outcome)
 }
 
-async fn commit(store: &ServiceStore, change: &Change, rows: &mut Rows) -> Result<Version, Unsettled> {
+async fn commit(store: &ServiceStore, change: &Change, rows: &mut Rows) -> Result<Version, AllowanceError> {
     let Change { compares, nothing_under, writes, usage, .. } = change;
     for _ in 0..quotas::ATTEMPTS_MAX {
-        let mut after = rows.after(store, usage).await?;
+        let mut row_updates = rows.plan_updates(store, usage).await?;
         let idempotency_id = Some(IdempotencyId::random());
-        let (compares, nothing_under, writes) = (compares.clone(), nothing_under.clone(), writes.clone());
+        let compares = compares.clone();
+        let nothing_under = nothing_under.clone();
+        let writes = writes.clone();
         let mut commit = Commit { compares, nothing_under, writes, idempotency_id };
-        for (bucket, changed) in &mut after {
-            if changed.is_beyond() {
-                quotas::settle(store, *bucket, &rows.key(*bucket), changed, &mut commit).await?;
+        for (bucket, update) in &mut row_updates {
+            if update.exceeds_allowance() {
+                quotas::acquire_allowance(store, *bucket, &rows.key(*bucket), update, &mut commit).await?;
             }
         }
         for (bucket, footprint) in &change.charges {
-            after.entry(*bucket).and_modify(|changed| changed.row.metadata += *footprint);
+            row_updates.entry(*bucket).and_modify(|update| update.row.metadata += *footprint);
         }
-        rows.add(&after, &mut commit)?;
+        rows.add_to_commit(&row_updates, &mut commit)?;
         match store.commit(commit).await {
             Ok(version) => {
-                rows.are(after, version);
+                rows.record_committed(row_updates, version);
                 return Ok(version);
             }
             Err(StoreError::Conflict(mut conflict)) => {
-                let found = conflict.found.len();
-                conflict.found.retain(|found| !found.key.starts_with(keys::USAGE));
-                if conflict.found.len() < found {
-                    rows.are_unknown(&after);
+                let mismatch_count = conflict.found.len();
+                conflict.found.retain(|mismatch| !mismatch.key.starts_with(keys::USAGE));
+                if conflict.found.len() < mismatch_count {
+                    rows.invalidate(&row_updates);
                 }
                 if !conflict.found.is_empty() {
                     return Err(StoreError::Conflict(conflict).into());
                 }
             }
             Err(error) => {
-                rows.are_unknown(&after);
+                rows.invalidate(&row_updates);
                 return Err(error.into());
             }
         }
@@ -233,9 +241,9 @@ async fn commit(store: &ServiceStore, change: &Change, rows: &mut Rows) -> Resul
     Err(quotas::contended().into())
 }
 
-/// Whether a commit is refused for what one of its changes is, or for what it reads, so that the others may do without it. A full
-/// database still takes deletions.
-fn is_of_one(error: &StoreError) -> bool {
+/// Whether one change may have caused the error, so that the others could succeed without it. A full database
+/// still accepts deletions.
+fn is_change_specific(error: &StoreError) -> bool {
     matches!(
         error,
         StoreError::TooLarge { .. }
@@ -245,60 +253,67 @@ fn is_of_one(error: &StoreError) -> bool {
     )
 }
 
-/// Answers all changes of a group. Those that have no part in a conflict go back to the front of the queue.
-fn answer(group: Group<Pending>, outcome: Result<Version, Unsettled>, queue: &mut Vec<Pending>) {
+/// Replies to the changes of a group. Those that did not cause a conflict return to the front of the queue.
+fn finish_group(
+    group: Group<QueuedChange>,
+    outcome: Result<Version, AllowanceError>,
+    queue: &mut Vec<QueuedChange>,
+) {
     let outcome = match outcome {
         Ok(version) => Ok(version),
-        Err(Unsettled::Full(full)) => return refuse(group, &full, queue),
-        Err(Unsettled::Store(StoreError::Conflict(conflict))) => {
-            let mut innocent = Vec::new();
-            // What no change has asked for is everybody's, so that nobody is asked for ever.
-            let is_owned = |pending: &Pending| pending.change.conflict(&conflict, false).is_some();
-            let alone = !group.members.iter().any(is_owned);
-            for Pending { change, answer } in group.members {
-                match change.conflict(&conflict, alone) {
-                    // Who does not wait any more finds out by reading.
-                    Some(own) => drop(answer.send(Err(Refused::Conflict(own)))),
-                    None => innocent.push(Pending { change, answer }),
+        Err(AllowanceError::Full(full)) => return reject_over_quota(group, &full, queue),
+        Err(AllowanceError::Store(StoreError::Conflict(conflict))) => {
+            let mut retries = Vec::new();
+            // If no change owns the conflict, fail them all instead of retrying indefinitely.
+            let is_owned = |pending: &QueuedChange| pending.change.own_conflict(&conflict, false).is_some();
+            let blame_all = !group.members.iter().any(is_owned);
+            for QueuedChange { change, reply } in group.members {
+                match change.own_conflict(&conflict, blame_all) {
+                    // The caller may have cancelled.
+                    Some(own_conflict) => drop(reply.send(Err(CommitError::Conflict(own_conflict)))),
+                    None => retries.push(QueuedChange { change, reply }),
                 }
             }
-            queue.splice(0..0, innocent);
+            queue.splice(0..0, retries);
             return;
         }
-        Err(Unsettled::Store(error)) if is_of_one(&error) && group.members.len() > 1 => {
-            let alone =
-                |Pending { change, answer }| Pending { change: Change { is_alone: true, ..change }, answer };
-            queue.splice(0..0, group.members.into_iter().map(alone));
+        Err(AllowanceError::Store(error)) if is_change_specific(&error) && group.members.len() > 1 => {
+            let isolate = |QueuedChange { change, reply }| QueuedChange {
+                change: Change { is_alone: true, ..change },
+                reply,
+            };
+            queue.splice(0..0, group.members.into_iter().map(isolate));
             return;
         }
-        Err(Unsettled::Store(error)) => Err(Refused::Store(Arc::new(error))),
+        Err(AllowanceError::Store(error)) => Err(CommitError::Store(Arc::new(error))),
     };
-    for Pending { answer, .. } in group.members {
-        drop(answer.send(outcome.clone()));
+    for QueuedChange { reply, .. } in group.members {
+        drop(reply.send(outcome.clone()));
     }
 }
 
-/// Refuses the changes that do not fit into a full bucket together with those before them. At least one does not, or the bucket would
-/// not have been full. The others go back to the front of the queue.
-fn refuse(group: Group<Pending>, full: &Full, queue: &mut Vec<Pending>) {
-    let (mut bucket, mut others) = (full.clone(), Vec::new());
-    for Pending { change, answer } in group.members {
-        if bucket.admits(change.usage_of(full.bucket)) {
-            others.push(Pending { change, answer });
+/// Rejects the changes that, applied in order, exceed the bucket's quota; at least one does. The others
+/// return to the front of the queue.
+fn reject_over_quota(group: Group<QueuedChange>, full: &QuotaExceeded, queue: &mut Vec<QueuedChange>) {
+    let mut bucket = full.clone();
+    let mut retries = Vec::new();
+    for QueuedChange { change, reply } in group.members {
+        if bucket.try_add(change.usage_of(full.bucket)) {
+            retries.push(QueuedChange { change, reply });
         } else {
-            // Who does not wait any more finds out by reading.
-            drop(answer.send(Err(Refused::Full(full.clone()))));
+            // The caller may have cancelled.
+            drop(reply.send(Err(CommitError::Full(full.clone()))));
         }
     }
-    queue.splice(0..0, others);
+    queue.splice(0..0, retries);
 }
 
 impl Change {
-    /// What a bucket holds more afterwards.
+    /// The net change in a bucket's usage.
     pub(crate) fn usage_of(&self, bucket: Uuid) -> Usage {
-        let mut all = Usage::default();
-        self.usage.iter().filter(|(of, _)| *of == bucket).for_each(|(_, usage)| all += *usage);
-        all
+        let mut total = Usage::default();
+        self.usage.iter().filter(|(id, _)| *id == bucket).for_each(|(_, usage)| total += *usage);
+        total
     }
 
     /// Counts a change of a bucket's metadata.
@@ -316,32 +331,33 @@ impl Change {
         self.charges.iter().fold(Footprint::default(), |sum, (_, footprint)| sum + *footprint)
     }
 
-    /// A bucket has a version more.
-    pub(crate) fn gain(&mut self, bucket: Uuid, head: &Head) {
-        self.usage.push((bucket, Usage::of(&head.listed)));
+    /// Adds an object version to a bucket's usage.
+    pub(crate) fn add_version_usage(&mut self, bucket: Uuid, head: &Head) {
+        self.usage.push((bucket, Usage::for_version(&head.summary)));
         self.charge(bucket, head.footprint());
     }
 
-    /// A bucket has a version less.
-    pub(crate) fn lose(&mut self, bucket: Uuid, head: &Head) {
-        self.usage.push((bucket, -Usage::of(&head.listed)));
+    /// Subtracts an object version from a bucket's usage.
+    pub(crate) fn remove_version_usage(&mut self, bucket: Uuid, head: &Head) {
+        self.usage.push((bucket, -Usage::for_version(&head.summary)));
         self.charge(bucket, -head.footprint());
     }
 
-    /// A part of an upload counts no longer.
-    pub(crate) fn lose_part(&mut self, part: &Head) {
-        self.usage.extend(Usage::of_part(part).map(|(bucket, usage)| (bucket, -usage)));
+    /// Subtracts an upload part from its bucket's usage.
+    pub(crate) fn remove_part_usage(&mut self, part: &Head) {
+        self.usage.extend(Usage::for_part(part).map(|(bucket, usage)| (bucket, -usage)));
     }
 
-    /// What of a conflict is this change's own.
-    fn conflict(&self, conflict: &Conflict, alone: bool) -> Option<Conflict> {
+    /// Returns the failed compares that belong to this change, or all of them if `blame_all` is set.
+    fn own_conflict(&self, conflict: &Conflict, blame_all: bool) -> Option<Conflict> {
         let is_own = |key: &str, expected: Version| {
             self.compares.iter().any(|compare| compare.key == key && compare.version == expected)
                 || self.nothing_under.iter().any(|prefix| key.starts_with(prefix))
         };
-        let own = conflict.found.iter().filter(|found| alone || is_own(&found.key, found.expected));
-        let found: Vec<_> = own.cloned().collect();
-        (!found.is_empty()).then_some(Conflict { found })
+        let own =
+            conflict.found.iter().filter(|mismatch| blame_all || is_own(&mismatch.key, mismatch.expected));
+        let mismatches: Vec<_> = own.cloned().collect();
+        (!mismatches.is_empty()).then_some(Conflict { found: mismatches })
     }
 }
 

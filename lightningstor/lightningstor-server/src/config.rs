@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{data::GRACE_S, placement::ErasureCode};
 
-/// Everything that can be configured.
+/// The complete server configuration.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -23,23 +23,23 @@ pub struct Config {
     pub server: ServerConfig,
     /// The certificate of the process.
     pub tls: TlsConfig,
-    /// Who may use the control API.
+    /// Authentication for the control API.
     pub auth: AuthConfig,
-    /// What is logged.
+    /// Logging.
     pub log: LogConfig,
-    /// Where buckets and heads of objects are.
+    /// The metadata store for buckets and objects.
     pub metadata: MetadataConfig,
-    /// Where the control API is registered, so that others find it.
+    /// Registration of the control API for service discovery.
     pub registry: RegistryConfig,
-    /// Where S3 is spoken.
+    /// The S3 listener.
     pub s3: S3Config,
-    /// When rules of buckets are carried out.
+    /// Scheduling of bucket lifecycle rules.
     pub lifecycle: LifecycleConfig,
-    /// Where data is kept, unless `disks.folders` says otherwise.
+    /// The data directory, unless `disks.folders` is set.
     pub data_dir: PathBuf,
-    /// How data is kept.
+    /// Disks, redundancy and repair.
     pub disks: DisksConfig,
-    /// The keys that secrets of access keys are sealed under; `photon pki sealing-key` makes them.
+    /// The file of keys that encrypt secret access keys. Create it with `photon pki sealing-key`.
     pub sealing_keys_file: PathBuf,
 }
 
@@ -47,17 +47,18 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct S3Config {
-    /// Address of the port.
+    /// The S3 listen address.
     pub listen: SocketAddr,
     /// `off` for plaintext, `server` for TLS. Default: TLS if the process has a certificate.
     pub tls: Option<OpenTls>,
-    /// A second address, which always speaks TLS: for other computers, while `listen` is plaintext on loopback.
+    /// An additional TLS-only address, for remote clients when `listen` is plaintext on loopback.
     pub tls_listen: Option<SocketAddr>,
     /// The region that requests are signed for.
     pub region: String,
-    /// Names that clients know the port by. Under each, buckets are hosts of their own.
+    /// The DNS names of the S3 endpoint. Buckets can be addressed as subdomains of each.
     pub domains: Vec<String>,
-    /// Addresses or CIDR ranges of reverse proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are trusted.
+    /// Addresses or CIDR ranges of reverse proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers
+    /// are trusted.
     pub trusted_proxies: Vec<String>,
     /// Which requests are logged.
     pub access_log: AccessLog,
@@ -67,14 +68,14 @@ pub struct S3Config {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AccessLog {
-    /// None.
+    /// No requests.
     Off,
-    /// Those that created, configured or deleted a bucket.
+    /// Requests that created, configured or deleted a bucket.
     #[default]
     Buckets,
-    /// All but reads, including rejected ones.
+    /// All requests except reads, including rejected ones.
     Writes,
-    /// All.
+    /// All requests.
     All,
 }
 
@@ -82,9 +83,9 @@ pub enum AccessLog {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LifecycleConfig {
-    /// How often the lifecycle rules of all buckets are carried out.
+    /// The interval between lifecycle runs.
     pub interval_s: u64,
-    /// How long a day of the rules is. For tests.
+    /// The length of a lifecycle day. Shorten it only for tests.
     pub day_s: u64,
 }
 
@@ -98,34 +99,34 @@ impl Default for LifecycleConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DisksConfig {
-    /// A folder on each disk. Default: `data_dir` alone.
+    /// The data directories, one per disk. Default: `data_dir`.
     pub folders: Vec<PathBuf>,
-    /// How new data is kept, where there are machines enough; else in copies.
+    /// The redundancy scheme for new data. With too few nodes, data is replicated instead.
     pub redundancy: Redundancy,
-    /// A disk that nobody reaches for so long is replaced by others.
+    /// The delay before an unresponsive or failed disk's data is rebuilt elsewhere.
     pub away_after_s: u64,
-    /// Data of deleted objects stays for so long, for those who still read it.
+    /// How long deleted data is kept for in-flight reads.
     pub grace_s: u64,
-    /// So many percent of the disks may hold deleted data that backups refer to.
+    /// The percentage of disk capacity that may hold deleted data for backups.
     pub backup_percent: u8,
     /// How often all data is read and checked.
     pub scrub_interval_s: u64,
-    /// Bytes that this process reads for that in a second.
+    /// The scrub rate limit of this process.
     pub scrub_bytes_per_s: u64,
-    /// Bytes that this process moves in a second where disks have come, gone or changed.
+    /// The rate limit for moving data onto this process's disks.
     pub repair_bytes_per_s: u64,
 }
 
-/// How data is kept.
+/// A redundancy scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Redundancy {
-    /// On three disks.
+    /// Three replicas.
     #[serde(rename = "copies")]
     Copies,
-    /// In two parts and one more.
+    /// Two data shards and one parity shard.
     #[serde(rename = "2+1")]
     TwoAndOne,
-    /// In four parts and two more.
+    /// Four data shards and two parity shards.
     #[default]
     #[serde(rename = "4+2")]
     FourAndTwo,
@@ -157,15 +158,14 @@ impl From<Redundancy> for ErasureCode {
 }
 
 impl Config {
-    /// The folders of the disks.
-    pub(crate) fn folders(&self) -> Vec<PathBuf> {
+    pub(crate) fn disk_dirs(&self) -> Vec<PathBuf> {
         match &self.disks.folders[..] {
             [] => vec![self.data_dir.clone()],
-            folders => folders.to_vec(),
+            dirs => dirs.to_vec(),
         }
     }
 
-    /// Checks what the types do not say.
+    /// Validates the constraints that the types do not enforce.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.s3.validate()?;
         if self.disks.grace_s > GRACE_S {
@@ -184,9 +184,9 @@ impl Config {
         }
         self.registry.check()?;
         self.registry.check_reached_at(self.server.listen)?;
-        // Other processes that share the records ask this one for its disks.
-        let is_reached = !self.server.listen.ip().is_unspecified() || !self.registry.address.is_empty();
-        if self.metadata.backend != Backend::Embedded && !is_reached {
+        // Peers that share the metadata store must be able to reach this process's disks.
+        let is_reachable = !self.server.listen.ip().is_unspecified() || !self.registry.address.is_empty();
+        if self.metadata.backend != Backend::Embedded && !is_reachable {
             let accepted =
                 "the address at which peers reach this node, since server.listen is a wildcard address";
             return Err(ConfigError::invalid("registry.address", "nothing", accepted));
@@ -246,22 +246,22 @@ impl S3Config {
             let accepted = "lower-case letters, digits and hyphens, such as us-east-1";
             return Err(ConfigError::invalid("s3.region", format!("{:?}", self.region), accepted));
         }
-        if let Some(wrong) = self.trusted_proxies.iter().find(|text| parse_network(text).is_none()) {
+        if let Some(invalid) = self.trusted_proxies.iter().find(|text| parse_network(text).is_none()) {
             return Err(ConfigError::invalid(
                 "s3.trusted_proxies",
-                format!("{wrong:?}"),
+                format!("{invalid:?}"),
                 "IP addresses or ranges, such as 10.0.0.0/24",
             ));
         }
         let is_domain = |name: &String| name.split('.').all(is_label) && name.parse::<IpAddr>().is_err();
-        if let Some(wrong) = self.domains.iter().find(|name| !is_domain(name)) {
+        if let Some(invalid) = self.domains.iter().find(|name| !is_domain(name)) {
             let accepted = "names of hosts in lower case, without a port, such as s3.example.com";
-            return Err(ConfigError::invalid("s3.domains", format!("{wrong:?}"), accepted));
+            return Err(ConfigError::invalid("s3.domains", format!("{invalid:?}"), accepted));
         }
         Ok(())
     }
 
-    /// Where clients find the port that listens at `address`.
+    /// Returns the URL that clients use for the listener at `address`.
     pub(crate) fn endpoint(&self, tls: OpenTls, address: SocketAddr) -> String {
         let scheme = if tls == OpenTls::Off { "http" } else { "https" };
         match self.domains.first() {
@@ -272,8 +272,8 @@ impl S3Config {
 }
 
 fn is_label(text: &str) -> bool {
-    let may_stand = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    !text.is_empty() && text.bytes().all(may_stand)
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    !text.is_empty() && text.bytes().all(is_allowed)
 }
 
 /// A CIDR range, or one address.
@@ -286,14 +286,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn domains_are_names_of_hosts() {
+    fn domains_must_be_host_names() {
         let config = |name: &str| S3Config { domains: vec![name.to_owned()], ..S3Config::default() };
         config("s3.example.com").validate().unwrap();
-        for wrong in
+        for invalid in
             ["", "S3.example.com", "s3.example.com:9000", "http://s3.example.com", "10.0.0.1", "a..b"]
         {
-            let error = config(wrong).validate().unwrap_err().to_string();
-            assert!(error.contains("s3.domains") && error.contains(&format!("{wrong:?}")), "{error}");
+            let error = config(invalid).validate().unwrap_err().to_string();
+            assert!(error.contains("s3.domains") && error.contains(&format!("{invalid:?}")), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Data of objects on its way to and from disks. `arriving` is the way there.
+//! Streams object data to and from disks. Uploads are in `ingest`.
 
 mod ingest;
 mod intents;
@@ -21,83 +21,83 @@ use self::{
 use crate::{
     blocks::{Block, BlockError, Blocks},
     clock,
-    commits::{Change, Commits, Refused},
-    digests::Computed,
-    encryption::{self, ObjectKey, Sealer, first_of_block},
+    commits::{Change, CommitError, Commits},
+    digests::ComputedDigests,
+    encryption::{self, ObjectKey, Sealer, first_piece_of_block},
     hashing::Hashing,
     metadata::{
-        head::{Head, KeptAs, Stored},
+        head::{Head, StoredCode, StoredData},
         keys,
-        records::DeadRecord,
+        records::GarbageRecord,
     },
     placement::ErasureCode,
 };
 
-/// Data of so many bytes is a part of the head.
+/// Data up to this size is stored inline in the head.
 pub(crate) const INLINE_BYTES_MAX: usize = 8 << 10;
-/// The same for the system project. It has no metadata budget, and tenants decide how small their backup chunks are.
+/// The inline limit of the system project. It has no metadata budget, and tenants decide how small their
+/// backup chunks are.
 const SYSTEM_INLINE_BYTES_MAX: usize = 256;
-/// Blocks are read in equal pieces of at most so much. Their data is hashed and encrypted 64 KiB at a time, and no piece ends in the
-/// middle of those.
+/// Blocks are read in equal pieces of at most this size. Pieces end on the boundaries of the 64 KiB checksum
+/// and encryption chunks.
 const PIECE_BYTES_MAX: u64 = 1 << 20;
-/// What a download has in memory: a piece that is being sent, and one that is read ahead.
+/// The memory of one download: the piece being sent and one piece of read-ahead.
 const READ_BYTES: usize = 2 << 20;
-/// Data that is not needed any more stays for those who are still reading it.
+/// How long deleted data is kept for in-flight reads.
 pub(crate) const GRACE_S: u64 = 600;
 
-/// Where data is.
+/// Stores and reads object data.
 #[derive(Debug, Clone)]
-pub(crate) struct Data {
+pub(crate) struct DataStore {
     blocks: Blocks,
-    notes: WriteIntents,
+    intents: WriteIntents,
     hashing: Hashing,
     inline_bytes_max: usize,
-    /// Memory of uploads, and of downloads.
-    arriving: MemoryBudget,
-    leaving: MemoryBudget,
+    upload_memory: MemoryBudget,
+    download_memory: MemoryBudget,
 }
 
-/// Data that has arrived.
+/// A completely received upload body.
 #[derive(Debug)]
-pub(crate) struct Arrived {
+pub(crate) struct ReceivedData {
     pub(crate) bytes: u64,
-    pub(crate) computed: Computed,
+    pub(crate) digests: ComputedDigests,
     pub(crate) inline: Bytes,
-    pub(crate) stored: Option<Kept>,
-    /// What has encrypted it.
+    pub(crate) stored: Option<UncommittedData>,
+    /// Set if the data is encrypted.
     pub(crate) sealer: Option<Sealer>,
 }
 
-/// Data on disks that no object has yet.
+/// Data on disks that no object references yet.
 #[derive(Debug)]
-pub(crate) struct Kept {
-    pub(crate) stored: Stored,
-    note: WriteIntent,
+pub(crate) struct UncommittedData {
+    pub(crate) stored: StoredData,
+    intent: WriteIntent,
 }
 
-/// Why data did not arrive.
+/// An error while receiving an upload body.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ArrivalError<E> {
-    /// The sender failed, or sent something else than announced.
+pub(crate) enum ReceiveError<E> {
+    /// The client failed, or its data did not match what it declared.
     #[error("the data did not arrive")]
     Sender(#[source] E),
-    /// It cannot be kept.
+    /// Writing a block failed.
     #[error(transparent)]
-    Kept(#[from] BlockError),
-    /// It could not be announced.
+    Storage(#[from] BlockError),
+    /// The write intent could not be committed.
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Commit(#[from] CommitError),
 }
 
-impl Data {
+impl DataStore {
     pub(crate) fn new(blocks: Blocks, commits: Commits, hashing: Hashing) -> Self {
         Self {
             blocks,
-            notes: WriteIntents::new(commits),
+            intents: WriteIntents::new(commits),
             hashing,
             inline_bytes_max: INLINE_BYTES_MAX,
-            arriving: MemoryBudget::default(),
-            leaving: MemoryBudget::default(),
+            upload_memory: MemoryBudget::default(),
+            download_memory: MemoryBudget::default(),
         }
     }
 
@@ -111,7 +111,7 @@ impl Data {
         self.blocks.disks().peers().earliest_unix_ms()
     }
 
-    /// Reads a part of an object's data, as a stream of pieces.
+    /// Streams a range of an object's data.
     pub(crate) fn read(
         &self,
         head: &Head,
@@ -120,12 +120,14 @@ impl Data {
     ) -> impl Stream<Item = Result<Bytes, BlockError>> + Send + Sync + use<> {
         let blocks = self.blocks.clone();
         let is_small = range.end.saturating_sub(range.start) <= PIECE_BYTES_MAX;
-        let least = READ_BYTES / 2;
-        let share = self.leaving.take(if is_small { least } else { READ_BYTES }, least);
-        let at_once = share.bytes / least;
+        let min_bytes = READ_BYTES / 2;
+        let reservation =
+            self.download_memory.reserve(if is_small { min_bytes } else { READ_BYTES }, min_bytes);
+        let concurrency = reservation.bytes / min_bytes;
         let read = move |(block, part)| {
-            let _until_the_end = &share;
-            let (blocks, key) = (blocks.clone(), key.clone());
+            let _keep_reserved = &reservation;
+            let blocks = blocks.clone();
+            let key = key.clone();
             async move {
                 match key {
                     Some(key) => read_sealed(&blocks, block, part, &key).await,
@@ -133,115 +135,120 @@ impl Data {
                 }
             }
         };
-        SyncStream::new(stream::iter(pieces(head, range)).map(read).buffered(at_once))
+        SyncStream::new(stream::iter(pieces(head, range)).map(read).buffered(concurrency))
     }
 }
 
-/// Reads a part of a block whose data is encrypted. `block` is as long as its data.
+/// Reads and decrypts a range of a block. `block.bytes` is the plaintext length.
 async fn read_sealed(
     blocks: &Blocks,
     block: Block,
     part: Range<usize>,
     key: &ObjectKey,
 ) -> Result<Bytes, BlockError> {
-    let (first, stored) = encryption::pieces(&part, block.bytes);
+    let (first, stored) = encryption::ciphertext_range(&part, block.bytes);
     let sealed = Block { bytes: encryption::sealed_bytes(block.bytes), ..block };
-    let read = blocks.read(sealed, stored).await?;
-    let opened = key.of(&block.data.0)?.open(first_of_block(block.number) + first as u64, &read)?;
+    let ciphertext = blocks.read(sealed, stored).await?;
+    let plaintext = key
+        .derive_key(&block.data.0)?
+        .open(first_piece_of_block(block.number) + first as u64, &ciphertext)?;
     let start = first * encryption::PIECE_BYTES;
-    Ok(opened.slice(part.start - start..part.end - start))
+    Ok(plaintext.slice(part.start - start..part.end - start))
 }
 
-impl Arrived {
-    /// The hash that the object's ETag is made of.
+impl ReceivedData {
+    /// The hash from which the object's ETag is derived.
     pub(crate) fn hash(&self) -> Bytes {
-        let md5 = &self.computed.md5;
-        match self.sealer.as_ref().filter(|sealer| sealer.sealed.key.is_empty()) {
+        let md5 = &self.digests.md5;
+        match self.sealer.as_ref().filter(|sealer| sealer.info.key.is_empty()) {
             Some(sealer) => sealer.key.blind(md5),
             None => Bytes::copy_from_slice(md5),
         }
     }
 }
 
-/// Which parts of which blocks a part of an object is, in order.
+/// Splits an object range into block ranges, in order.
 fn pieces(head: &Head, range: Range<u64>) -> impl Iterator<Item = (Block, Range<usize>)> + use<> {
     let mut end = 0;
     let parts = head.stored().filter_map(|(data, stored)| {
         let start = end;
         end += stored.bytes;
-        let own = range.start.max(start)..range.end.min(end);
-        (!own.is_empty()).then(|| (data, stored.clone(), own.start - start..own.end - start))
+        let overlap = range.start.max(start)..range.end.min(end);
+        (!overlap.is_empty()).then(|| (data, stored.clone(), overlap.start - start..overlap.end - start))
     });
     let parts: Vec<_> = parts.collect();
-    parts.into_iter().flat_map(|(data, stored, own)| {
-        let mut at = own.start;
+    parts.into_iter().flat_map(|(data, stored, overlap)| {
+        let mut offset = overlap.start;
         iter::from_fn(move || {
-            let piece = piece_at(data, &stored, at..own.end)?;
-            at += piece.1.len() as u64;
+            let piece = piece_at(data, &stored, offset..overlap.end)?;
+            offset += piece.1.len() as u64;
             Some(piece)
         })
     })
 }
 
-/// The first piece of a part of some data; `None`: nothing is left.
-fn piece_at(data: DataId, stored: &Stored, range: Range<u64>) -> Option<(Block, Range<usize>)> {
+/// Returns the first piece of `range`, or `None` if the range is empty.
+fn piece_at(data: DataId, stored: &StoredData, range: Range<u64>) -> Option<(Block, Range<usize>)> {
     if range.is_empty() {
         return None;
     }
     let block_bytes = u64::from(stored.block_bytes.max(1));
-    let (number, within) = (range.start / block_bytes, range.start % block_bytes);
-    let block_end = block_bytes.min(stored.bytes - (range.start - within));
-    // Pieces end at the same places wherever reading begins.
+    let number = range.start / block_bytes;
+    let block_offset = range.start % block_bytes;
+    let block_end = block_bytes.min(stored.bytes - (range.start - block_offset));
+    // Piece boundaries do not depend on where the read starts.
     let piece_bytes = block_bytes.div_ceil(block_bytes.div_ceil(PIECE_BYTES_MAX));
-    let end =
-        (within + piece_bytes - within % piece_bytes).min(block_end).min(within + range.end - range.start);
+    let piece_end = block_offset + piece_bytes - block_offset % piece_bytes;
+    let range_end = block_offset + range.end - range.start;
+    let end = piece_end.min(block_end).min(range_end);
     let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
     let number = u32::try_from(number).unwrap_or(u32::MAX);
     let block = Block { data, number, code: stored.code().into(), bytes: bytes(block_end) };
-    Some((block, bytes(within)..bytes(end)))
+    Some((block, bytes(block_offset)..bytes(end)))
 }
 
-impl Kept {
-    /// Adds to a change what claims the data from the dead. The change is refused if the data was deleted meanwhile.
+impl UncommittedData {
+    /// Makes `change` remove the data's write intent. The commit fails if the data has already been
+    /// garbage-collected.
     pub(crate) fn claim(&self, change: &mut Change) {
-        self.note.claim(change);
+        self.intent.claim(change);
     }
 
-    /// Nobody wants the data. It stays for a while: its last blocks may still be on their way to disks that are slow, and would stay
-    /// there for ever if they came after it was deleted.
-    pub(crate) fn give_up(&self, change: &mut Change) {
+    /// Schedules the data for deletion after the grace period. Writes to slow disks may still be in flight,
+    /// and would leak if they arrived after the deletion.
+    pub(crate) fn discard(&self, change: &mut Change) {
         self.claim(change);
-        bury_data(&DeadRecord::of(&[self.note.data], self.stored.bytes), change);
+        schedule_deletion(&GarbageRecord::new(&[self.intent.data], self.stored.bytes), change);
     }
 }
 
-/// The change that replaces or deletes an object leaves its data to the dead, unless others may have it as well.
-pub(crate) fn bury(head: &Head, change: &mut Change) {
+/// Queues the data of a replaced or deleted object for garbage collection. Shared data only loses a
+/// reference.
+pub(crate) fn release_data(head: &Head, change: &mut Change) {
     let data: Vec<_> = head.stored().map(|(data, _)| data).collect();
-    let dead = DeadRecord::of(&data, head.listed.bytes);
+    let garbage = GarbageRecord::new(&data, head.summary.bytes);
     match data.first() {
         Some(first) if head.details.is_shared => {
-            change.writes.push(put_dead(&keys::released(*first, rand::random()), &dead));
+            change.writes.push(put_garbage(&keys::released(*first, rand::random()), &garbage));
         }
-        _ => bury_data(&dead, change),
+        _ => schedule_deletion(&garbage, change),
     }
 }
 
-/// Leaves data to the dead.
-pub(crate) fn bury_data(dead: &DeadRecord, change: &mut Change) {
-    if let Some(first) = dead.data.first() {
-        change
-            .writes
-            .push(put_dead(&keys::dead(clock::unix_s() + GRACE_S, DataId(first.into_bytes())), dead));
+/// Records data as garbage, to be deleted after the grace period.
+pub(crate) fn schedule_deletion(garbage: &GarbageRecord, change: &mut Change) {
+    if let Some(first) = garbage.data.first() {
+        let key = keys::garbage(clock::unix_s() + GRACE_S, DataId(first.into_bytes()));
+        change.writes.push(put_garbage(&key, garbage));
     }
 }
 
-fn put_dead(key: &str, dead: &DeadRecord) -> Write {
-    // Ids and numbers: there is nothing that JSON could not say.
-    Write::Put { key: key.to_owned(), value: metadata_store::encode(dead).unwrap_or_default() }
+fn put_garbage(key: &str, garbage: &GarbageRecord) -> Write {
+    // Encoding cannot fail: the record holds only IDs and numbers.
+    Write::Put { key: key.to_owned(), value: metadata_store::encode(garbage).unwrap_or_default() }
 }
 
-impl From<ErasureCode> for KeptAs {
+impl From<ErasureCode> for StoredCode {
     fn from(code: ErasureCode) -> Self {
         match code {
             ErasureCode::Copies => Self::Copies,
@@ -251,12 +258,12 @@ impl From<ErasureCode> for KeptAs {
     }
 }
 
-impl From<KeptAs> for ErasureCode {
-    fn from(kept: KeptAs) -> Self {
-        match kept {
-            KeptAs::Copies => Self::Copies,
-            KeptAs::TwoAndOne => Self::TwoAndOne,
-            KeptAs::FourAndTwo => Self::FourAndTwo,
+impl From<StoredCode> for ErasureCode {
+    fn from(stored_code: StoredCode) -> Self {
+        match stored_code {
+            StoredCode::Copies => Self::Copies,
+            StoredCode::TwoAndOne => Self::TwoAndOne,
+            StoredCode::FourAndTwo => Self::FourAndTwo,
         }
     }
 }

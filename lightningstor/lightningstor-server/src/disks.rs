@@ -1,4 +1,4 @@
-//! All disks of the cluster, as if they were here: those of this process are asked directly, the others through theirs.
+//! Uniform access to all disks of the cluster: local disks directly, remote ones through their process.
 
 mod error;
 mod local;
@@ -15,42 +15,43 @@ use lightningstor_proto::v1;
 
 pub(crate) use self::{
     error::DiskError,
-    local::{Due, LocalDisk},
+    local::{LocalDisk, RepairWork},
     peers::Peers,
     service::PeersApi,
 };
 use crate::cluster::Cluster;
 
-/// Pieces of data that another process is asked to delete at a time. A large object may have 10,000, and many die together.
-const DELETED_MAX: usize = 100_000;
+/// The number of data IDs per delete RPC. A large object may have 10,000, and many objects are deleted
+/// together.
+const DELETE_BATCH_MAX: usize = 100_000;
 
-/// All disks. Clones are of the same ones.
+/// A cloneable handle to all disks.
 #[derive(Debug, Clone)]
 pub(crate) struct Disks(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    own: Vec<LocalDisk>,
+    local: Vec<LocalDisk>,
     cluster: Cluster,
     peers: Peers,
 }
 
-/// Whose blocks are told.
+/// One page of a disk's block listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Listed {
+pub(crate) struct BlockPage {
     pub(crate) blocks: Vec<BlockId>,
-    /// Where the next answer begins; `None`: these were the last.
-    pub(crate) next_behind: Option<BlockId>,
+    /// The cursor for the next page, or `None` on the last page.
+    pub(crate) next_after: Option<BlockId>,
 }
 
 impl Disks {
-    pub(crate) fn new(own: Vec<LocalDisk>, cluster: Cluster, peers: Peers) -> Self {
-        Self(Arc::new(Inner { own, cluster, peers }))
+    pub(crate) fn new(local: Vec<LocalDisk>, cluster: Cluster, peers: Peers) -> Self {
+        Self(Arc::new(Inner { local, cluster, peers }))
     }
 
     /// The disks of this process.
-    pub(crate) fn own(&self) -> &[LocalDisk] {
-        &self.0.own
+    pub(crate) fn local(&self) -> &[LocalDisk] {
+        &self.0.local
     }
 
     pub(crate) fn peers(&self) -> &Peers {
@@ -61,32 +62,32 @@ impl Disks {
         &self.0.cluster
     }
 
-    fn own_disk(&self, disk: DiskId) -> Option<&LocalDisk> {
-        self.0.own.iter().find(|own| own.id() == disk)
+    fn local_disk(&self, disk: DiskId) -> Option<&LocalDisk> {
+        self.0.local.iter().find(|local| local.id() == disk)
     }
 
-    /// Whether nobody has to be asked for what a disk has.
-    pub(crate) fn is_own(&self, disk: DiskId) -> bool {
-        self.own_disk(disk).is_some()
+    pub(crate) fn is_local(&self, disk: DiskId) -> bool {
+        self.local_disk(disk).is_some()
     }
 
-    /// Whether the disk would answer now, as far as is known.
-    pub(crate) fn is_silent(&self, disk: DiskId) -> bool {
-        !self.is_own(disk) && self.address(disk).is_none_or(|address| self.0.peers.is_silent(&address))
+    /// Whether a remote disk is unknown, or its process did not respond to the last request.
+    pub(crate) fn is_unresponsive(&self, disk: DiskId) -> bool {
+        !self.is_local(disk)
+            && self.address(disk).is_none_or(|address| self.0.peers.is_unresponsive(&address))
     }
 
-    /// Whether the disk would take new data now, as far as is known.
-    pub(crate) fn takes_data(&self, disk: DiskId) -> bool {
-        match self.own_disk(disk) {
-            Some(own) => own.disk().failure().is_none(),
-            None => !self.is_silent(disk) && !self.0.cluster.view().has_failed(disk),
+    /// Whether the disk is believed to accept writes.
+    pub(crate) fn is_writable(&self, disk: DiskId) -> bool {
+        match self.local_disk(disk) {
+            Some(local) => local.disk().failure().is_none(),
+            None => !self.is_unresponsive(disk) && !self.0.cluster.view().has_failed(disk),
         }
     }
 
-    /// How full a disk is, as its process last said.
+    /// A disk's space usage, as last reported by its process.
     pub(crate) fn usage(&self, disk: DiskId) -> Option<v1::DiskUsage> {
-        match self.own_disk(disk) {
-            Some(own) => Some(own.usage()),
+        match self.local_disk(disk) {
+            Some(local) => Some(local.usage()),
             None => self
                 .0
                 .peers
@@ -96,22 +97,24 @@ impl Disks {
         }
     }
 
-    /// Whether every process is known to look for copies of a block whose head names another code. Earlier releases do not.
-    pub(crate) fn all_read_recoded(&self) -> bool {
-        self.0.cluster.view().with_data().all(|disk| self.is_own(disk) || self.usage(disk).is_some())
+    /// Whether every process is known to fall back to replicas of a block whose head names an erasure code.
+    /// Earlier releases do not.
+    pub(crate) fn all_support_replica_fallback(&self) -> bool {
+        self.0.cluster.view().readable_disks().all(|disk| self.is_local(disk) || self.usage(disk).is_some())
     }
 
     fn address(&self, disk: DiskId) -> Option<Arc<str>> {
-        self.0.cluster.view().disks.get(&disk).map(|known| Arc::clone(&known.address))
+        self.0.cluster.view().disks.get(&disk).map(|info| Arc::clone(&info.address))
     }
 
-    /// The process that has a disk.
+    /// Returns a client for the process that owns a disk.
     fn peer(&self, disk: DiskId) -> Result<peers::Peer, DiskError> {
         let address = self.address(disk).ok_or(DiskError::Unknown(disk))?;
-        self.0.peers.at(&address)
+        self.0.peers.client(&address)
     }
 
-    /// Writes a block. On return it is on the disk. What `is_moved` is not taken once its data has been deleted.
+    /// Writes a block durably. If `is_moved` is set, the write is rejected once the block's data has been
+    /// deleted.
     pub(crate) async fn write(
         &self,
         disk: DiskId,
@@ -119,121 +122,129 @@ impl Disks {
         data: Bytes,
         is_moved: bool,
     ) -> Result<(), DiskError> {
-        if let Some(own) = self.own_disk(disk) {
-            return own.write(block, data, is_moved).await;
+        if let Some(local) = self.local_disk(disk) {
+            return local.write(block, data, is_moved).await;
         }
-        let (disk_id, block) = (id_bytes(disk), Some(block_message(block)));
+        let disk_id = id_bytes(disk);
+        let block = Some(block_message(block));
         let request = v1::WriteBlockRequest { disk_id, block, data, is_moved };
-        self.peer(disk)?.ask(async move |peer| peer.write_block(request).await).await.map(drop)
+        self.peer(disk)?.call(async move |peer| peer.write_block(request).await).await.map(drop)
     }
 
-    /// Reads a part of a block, as far as the block goes.
+    /// Reads a range of a block, clamped to its length.
     pub(crate) async fn read(
         &self,
         disk: DiskId,
         block: BlockId,
         range: Range<usize>,
     ) -> Result<Bytes, DiskError> {
-        match self.own_disk(disk) {
-            Some(own) => own.read(block, range).await,
-            None => self.read_elsewhere(disk, block, range, false).await,
+        match self.local_disk(disk) {
+            Some(local) => local.read(block, range).await,
+            None => self.read_remote(disk, block, range, false).await,
         }
     }
 
-    /// The same for who has other ways to the data: a disk that hangs fails at once.
-    pub(crate) async fn read_hurried(
+    /// Like `read`, but fails immediately if the disk is stalled. For callers that have other sources of the
+    /// data.
+    pub(crate) async fn read_fail_fast(
         &self,
         disk: DiskId,
         block: BlockId,
         range: Range<usize>,
     ) -> Result<Bytes, DiskError> {
-        match self.own_disk(disk) {
-            Some(own) => own.read_hurried(block, range).await,
-            None => self.read_elsewhere(disk, block, range, true).await,
+        match self.local_disk(disk) {
+            Some(local) => local.read_fail_fast(block, range).await,
+            None => self.read_remote(disk, block, range, true).await,
         }
     }
 
-    async fn read_elsewhere(
+    async fn read_remote(
         &self,
         disk: DiskId,
         block: BlockId,
         range: Range<usize>,
-        is_hurried: bool,
+        fail_fast: bool,
     ) -> Result<Bytes, DiskError> {
-        let number = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
-        let (from, bytes) = (number(range.start), number(range.end.saturating_sub(range.start)));
-        let (disk_id, block) = (id_bytes(disk), Some(block_message(block)));
-        let request = v1::ReadBlockRequest { disk_id, block, from, bytes, is_hurried };
-        let answer = self.peer(disk)?.ask(async move |peer| peer.read_block(request).await).await?;
-        Ok(answer.data)
+        let to_u32 = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
+        let from = to_u32(range.start);
+        let bytes = to_u32(range.end.saturating_sub(range.start));
+        let disk_id = id_bytes(disk);
+        let block = Some(block_message(block));
+        let request = v1::ReadBlockRequest { disk_id, block, from, bytes, is_hurried: fail_fast };
+        let response = self.peer(disk)?.call(async move |peer| peer.read_block(request).await).await?;
+        Ok(response.data)
     }
 
-    /// Tells blocks of these groups behind one, in order.
+    /// Lists the blocks of these groups after a cursor, in ID order.
     pub(crate) async fn list(
         &self,
         disk: DiskId,
-        behind: Option<BlockId>,
+        after: Option<BlockId>,
         groups: &[usize],
-    ) -> Result<Listed, DiskError> {
-        if let Some(own) = self.own_disk(disk) {
-            return Ok(own.list(behind, groups));
+    ) -> Result<BlockPage, DiskError> {
+        if let Some(local) = self.local_disk(disk) {
+            return Ok(local.list(after, groups));
         }
         let groups = groups.iter().filter_map(|group| u32::try_from(*group).ok()).collect();
         let request =
-            v1::ListBlocksRequest { disk_id: id_bytes(disk), behind: behind.map(block_message), groups };
-        let answer = self.peer(disk)?.ask(async move |peer| peer.list_blocks(request).await).await?;
-        let blocks = answer.blocks.iter().map(block_id).collect::<Result<_, _>>()?;
-        Ok(Listed { blocks, next_behind: answer.next_behind.as_ref().map(block_id).transpose()? })
+            v1::ListBlocksRequest { disk_id: id_bytes(disk), behind: after.map(block_message), groups };
+        let response = self.peer(disk)?.call(async move |peer| peer.list_blocks(request).await).await?;
+        let blocks = response.blocks.iter().map(block_id).collect::<Result<_, _>>()?;
+        Ok(BlockPage { blocks, next_after: response.next_behind.as_ref().map(block_id).transpose()? })
     }
 
-    /// Which of these blocks the disk has.
+    /// Returns, for each block, whether the disk has it.
     pub(crate) async fn find(&self, disk: DiskId, blocks: &[BlockId]) -> Result<Vec<bool>, DiskError> {
-        if let Some(own) = self.own_disk(disk) {
-            return Ok(blocks.iter().map(|block| own.has(*block)).collect());
+        if let Some(local) = self.local_disk(disk) {
+            return Ok(blocks.iter().map(|block| local.has(*block)).collect());
         }
         let blocks = blocks.iter().copied().map(block_message).collect();
         let request = v1::FindBlocksRequest { disk_id: id_bytes(disk), blocks };
-        Ok(self.peer(disk)?.ask(async move |peer| peer.find_blocks(request).await).await?.is_there)
+        Ok(self.peer(disk)?.call(async move |peer| peer.find_blocks(request).await).await?.is_there)
     }
 
-    /// Deletes all that these disks have of some data; returns how many blocks there were.
+    /// Deletes all blocks of `data` from these disks, and returns how many existed.
     ///
-    /// Somebody who moves a block may have read it before and write it after. So a disk remembers for a while what was deleted,
-    /// and who must know that nothing is left asks until no disk has had any.
+    /// A concurrent move may read a block before the deletion and write it afterwards. Disks therefore
+    /// remember recent deletions, and a caller that must leave nothing behind repeats the call until it
+    /// returns zero.
     pub(crate) async fn delete(&self, disks: &[DiskId], data: &[DataId]) -> Result<u64, DiskError> {
-        let mut asked: FuturesUnordered<_> = disks.iter().map(|disk| self.delete_on(*disk, data)).collect();
+        let mut deletions: FuturesUnordered<_> =
+            disks.iter().map(|disk| self.delete_on(*disk, data)).collect();
         let mut blocks = 0;
-        while let Some(deleted) = asked.next().await {
-            blocks += deleted?;
+        while let Some(result) = deletions.next().await {
+            blocks += result?;
         }
         Ok(blocks)
     }
 
     async fn delete_on(&self, disk: DiskId, data: &[DataId]) -> Result<u64, DiskError> {
-        if let Some(own) = self.own_disk(disk) {
-            return own.delete(data).await;
+        if let Some(local) = self.local_disk(disk) {
+            return local.delete(data).await;
         }
         let mut blocks = 0;
-        for some in data.chunks(DELETED_MAX) {
-            let request = deletion(disk, some);
-            blocks += self.peer(disk)?.ask(async move |peer| peer.delete_data(request).await).await?.blocks;
+        for batch in data.chunks(DELETE_BATCH_MAX) {
+            let request = delete_request(disk, batch);
+            let peer = self.peer(disk)?;
+            let response = peer.call(async move |peer| peer.delete_data(request).await).await?;
+            blocks += response.blocks;
         }
         Ok(blocks)
     }
 
-    /// Asks a disk to see whether it has all that it is to have of these groups.
-    pub(crate) async fn check(&self, disk: DiskId, groups: &[usize]) -> Result<(), DiskError> {
-        if let Some(own) = self.own_disk(disk) {
-            own.checks().add(groups);
+    /// Schedules a repair of these groups on a disk.
+    pub(crate) async fn request_repair(&self, disk: DiskId, groups: &[usize]) -> Result<(), DiskError> {
+        if let Some(local) = self.local_disk(disk) {
+            local.repair_queue().add(groups);
             return Ok(());
         }
         let groups = groups.iter().filter_map(|group| u32::try_from(*group).ok()).collect();
         let request = v1::CheckGroupsRequest { disk_id: id_bytes(disk), groups };
-        self.peer(disk)?.ask(async move |peer| peer.check_groups(request).await).await.map(drop)
+        self.peer(disk)?.call(async move |peer| peer.check_groups(request).await).await.map(drop)
     }
 }
 
-fn deletion(disk: DiskId, data: &[DataId]) -> v1::DeleteDataRequest {
+fn delete_request(disk: DiskId, data: &[DataId]) -> v1::DeleteDataRequest {
     let data_ids = data.iter().map(|data| Bytes::copy_from_slice(&data.0)).collect();
     v1::DeleteDataRequest { disk_id: id_bytes(disk), data_ids }
 }
@@ -247,11 +258,10 @@ fn block_message(block: BlockId) -> v1::Block {
 }
 
 fn block_id(block: &v1::Block) -> Result<BlockId, DiskError> {
-    Ok(BlockId { data: DataId(sixteen(&block.data_id)?), index: block.index })
+    Ok(BlockId { data: DataId(parse_id(&block.data_id)?), index: block.index })
 }
 
-/// The bytes of an id.
-fn sixteen(id: &Bytes) -> Result<[u8; 16], DiskError> {
+fn parse_id(id: &Bytes) -> Result<[u8; 16], DiskError> {
     id[..].try_into().map_err(|_other| DiskError::Failed(format!("an id has 16 bytes, not {}", id.len())))
 }
 
@@ -262,8 +272,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deletion_is_no_larger_than_a_message_can_be() {
-        let request = deletion(DiskId([1; 16]), &[DataId([2; 16]); DELETED_MAX]);
+    fn delete_batch_fits_in_one_message() {
+        let request = delete_request(DiskId([1; 16]), &[DataId([2; 16]); DELETE_BATCH_MAX]);
         assert!(request.encoded_len() < Peers::MESSAGE_BYTES_MAX);
     }
 }

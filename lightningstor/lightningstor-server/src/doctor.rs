@@ -1,10 +1,12 @@
-//! Finds out whether anything is lost or left over: compares what records say with what is on the disks.
+//! Finds lost and orphaned data by comparing the metadata with the disks.
 //!
-//! First the disks tell what they have, then all records are read. Data is noted among the dead before any of it is on a disk, and
-//! for as long as any of it is left. So what a disk has told, no record names, and is still there afterwards is left over, however
-//! much arrives and goes meanwhile. Objects that do not seem to be whole are looked at again before anybody is told.
+//! The disks are listed first, and then all records are read. Data has a garbage record from before its first
+//! write until its last block is deleted, unless an object references it. So data that was listed, has no
+//! record and still exists afterwards is an orphan, regardless of concurrent uploads and deletions. Objects
+//! that appear damaged are rechecked before they are reported.
 //!
-//! Memory is bounded: the disks tell so much at a time ([`PIECES_MAX`]), and the records are read once for each time.
+//! To bound memory, the disks are listed in batches of [`BATCH_IDS_MAX`] IDs, and the records are scanned
+//! once per batch.
 
 mod inspection;
 mod inventory;
@@ -22,118 +24,120 @@ use tokio::sync::watch;
 
 use self::{
     inspection::Inspection,
-    inventory::{Inventory, LeftOver, Unnamed, left_over},
-    names::names,
+    inventory::{DataBatch, Inventory, OrphanTotals, confirm_orphans},
+    names::resolve_names,
     probe::Probe,
-    records::Records,
+    records::RecordScanner,
 };
 use crate::{disks::Disks, health, metadata::ServiceStore, throttle::Throttle};
 
-/// Pieces of data that are compared with the records at a time: 136 MiB.
-const PIECES_MAX: usize = 8 << 20;
-/// Before a second look. Until then a disk has what it was too slow for.
-const PAUSE: Duration = Duration::from_secs(5);
-/// How often the records are read if they change faster than they can be read as they were at one moment. One that changes its place
-/// meanwhile may be missed, and not each time.
-const LOOKS: usize = 3;
+/// The number of data IDs compared with the records at a time. They take 136 MiB.
+const BATCH_IDS_MAX: usize = 8 << 20;
+/// Lets slow disks finish their writes before an object is rechecked.
+const RECHECK_DELAY: Duration = Duration::from_secs(5);
+/// How often to scan the records if no scan completes at one revision. Such a scan can miss a record that
+/// moves, but is unlikely to miss it every time.
+const SCAN_ATTEMPTS_MAX: usize = 3;
 
-/// Examines the data of the cluster. Clones examine the same.
+/// Checks the integrity of the cluster's data.
 #[derive(Debug, Clone)]
 pub(crate) struct Doctor {
     store: ServiceStore,
     disks: Disks,
-    pieces_max: usize,
-    pause: Duration,
+    batch_ids_max: usize,
+    recheck_delay: Duration,
 }
 
-/// What was looked at.
+/// The progress of an integrity check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Examined {
-    /// Pieces of data on disks.
+pub(crate) struct CheckProgress {
+    /// The number of data IDs found on disks.
     pub(crate) data: u64,
-    /// Objects, with what they were before.
+    /// The number of objects, including noncurrent versions.
     pub(crate) objects: u64,
-    /// Their bytes.
+    /// The total size of those objects.
     pub(crate) bytes: u64,
 }
 
 impl Doctor {
     pub(crate) fn new(store: ServiceStore, disks: Disks) -> Self {
-        Self { store, disks, pieces_max: PIECES_MAX, pause: PAUSE }
+        Self { store, disks, batch_ids_max: BATCH_IDS_MAX, recheck_delay: RECHECK_DELAY }
     }
 
-    /// Compares everything, and tells how far it is. With a pace, all data is read and checked as well.
+    /// Runs a full check and reports its progress. With a `throttle`, it also reads and verifies all data.
     pub(crate) async fn examine(
         &self,
-        pace: Option<Throttle>,
-        told: watch::Sender<Examined>,
+        throttle: Option<Throttle>,
+        progress: watch::Sender<CheckProgress>,
     ) -> Result<Findings, StoreError> {
-        let mut probe = Probe::new(self.disks.clone(), pace);
-        probe.call_all().await;
-        let mut inspection = Inspection::new(self.store.clone(), probe, self.pause, told);
-        let mut listings = Inventory::new(&self.disks);
-        let (mut left, mut is_first) = (LeftOver::default(), true);
+        let mut probe = Probe::new(self.disks.clone(), throttle);
+        probe.ping_disks().await;
+        let mut inspection = Inspection::new(self.store.clone(), probe, self.recheck_delay, progress);
+        let mut inventory = Inventory::new(&self.disks);
+        let mut orphans = OrphanTotals::default();
+        let mut is_first = true;
         loop {
-            let mut unnamed = listings.next(self.pieces_max).await;
-            if unnamed.is_empty() && !is_first {
+            let mut batch = inventory.next(self.batch_ids_max).await;
+            if batch.is_empty() && !is_first {
                 break;
             }
-            inspection.count_data(unnamed.len());
-            for _ in 0..LOOKS {
+            inspection.count_data(batch.len());
+            for _ in 0..SCAN_ATTEMPTS_MAX {
                 let inspection = is_first.then_some(&mut inspection);
-                let is_of_one_moment = self.read_records(&mut unnamed, inspection).await?;
+                let is_consistent = self.mark_references(&mut batch, inspection).await?;
                 is_first = false;
-                if is_of_one_moment || unnamed.left().is_empty() {
+                if is_consistent || batch.unreferenced().is_empty() {
                     break;
                 }
             }
-            let (data, bytes) = left_over(&self.disks, &unnamed.left()).await;
-            left += LeftOver { data: data.len() as u64, bytes };
+            let (data, bytes) = confirm_orphans(&self.disks, &batch.unreferenced()).await;
+            orphans += OrphanTotals { data: data.len() as u64, bytes };
         }
-        self.findings(inspection, &listings, left).await
+        self.findings(inspection, &inventory, orphans).await
     }
 
-    /// Reads all records, and marks the data that they name; whether they were all read as they were at one moment.
-    async fn read_records(
+    /// Scans all records and marks the data that they reference. Returns whether the scan saw a consistent
+    /// snapshot.
+    async fn mark_references(
         &self,
-        unnamed: &mut Unnamed,
+        batch: &mut DataBatch,
         mut inspection: Option<&mut Inspection>,
     ) -> Result<bool, StoreError> {
-        let mut records = Records::new(&self.store);
+        let mut records = RecordScanner::new(&self.store);
         while let Some(page) = records.next().await? {
             for record in page {
-                let said = records.said(&record).await?;
-                said.data().into_iter().for_each(|data| unnamed.name(data));
+                let reference = records.decode(&record).await?;
+                reference.data_ids().into_iter().for_each(|data| batch.mark_referenced(data));
                 if let Some(inspection) = inspection.as_deref_mut() {
-                    inspection.take(record.key, said).await;
+                    inspection.inspect(record.key, reference).await;
                 }
             }
             if let Some(inspection) = inspection.as_deref_mut() {
-                inspection.tell();
-                inspection.look_again_if_due().await?;
+                inspection.report_progress();
+                inspection.recheck_if_queue_full().await?;
             }
         }
         if let Some(inspection) = inspection {
             inspection.finish().await?;
         }
-        Ok(records.is_of_one_moment)
+        Ok(records.is_consistent)
     }
 
     async fn findings(
         &self,
         inspection: Inspection,
-        listings: &Inventory,
-        left: LeftOver,
+        inventory: &Inventory,
+        orphans: OrphanTotals,
     ) -> Result<Findings, StoreError> {
-        let Inspection { probe, lacking, unreadable, lost, weakened, uploads, .. } = inspection;
+        let Inspection { probe, missing_by_disk, unreadable, lost, degraded, uploads, .. } = inspection;
         let mut disks: BTreeMap<DiskId, DiskFindings> = BTreeMap::new();
-        for (disk, objects) in lacking {
+        for (disk, objects) in missing_by_disk {
             disks.entry(disk).or_default().lacking_objects = objects;
         }
         for (disk, _) in &probe.damaged {
             disks.entry(*disk).or_default().damaged_blocks += 1;
         }
-        for (disk, error) in probe.silent.iter().chain(&listings.silent()) {
+        for (disk, error) in probe.disk_errors.iter().chain(&inventory.errors()) {
             disks.entry(*disk).or_default().error.clone_from(error);
         }
         let view = self.disks.cluster().view();
@@ -145,16 +149,15 @@ impl Doctor {
         }
         for (disk, findings) in &mut disks {
             findings.id = disk.to_string();
-            findings.address =
-                view.disks.get(disk).map(|known| known.address.to_string()).unwrap_or_default();
+            findings.address = view.disks.get(disk).map(|info| info.address.to_string()).unwrap_or_default();
         }
         Ok(Findings {
             unreadable_objects: unreadable,
-            unreadable: names(&self.store, &lost).await?,
-            weakened_objects: weakened,
+            unreadable: resolve_names(&self.store, &lost).await?,
+            weakened_objects: degraded,
             disks: disks.into_values().collect(),
-            left_over_data: left.data,
-            left_over_bytes: left.bytes,
+            left_over_data: orphans.data,
+            left_over_bytes: orphans.bytes,
             old_uploads: uploads.count,
             old_upload_bytes: uploads.bytes,
         })

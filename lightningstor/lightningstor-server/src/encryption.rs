@@ -1,8 +1,8 @@
-//! Encryption of objects' data, in pieces that are opened each by itself, so that a part of an object is read without the rest.
+//! Encrypts object data with AES-256-GCM in independent pieces, so that a range can be read without the rest.
 //!
-//! AES-256-GCM. Each object has a key: one that is kept with it, sealed under the cloud's keys, or one that whoever uses the object
-//! brings along. The keys that seal data are derived from it, one for each piece of data on disks, and another one for what is in the
-//! head. So no key ever seals two different things under the same number.
+//! Each object has a key, which is either stored with it under the cloud's sealing keys (SSE-S3) or supplied
+//! by the client (SSE-C). A separate data key is derived for each data ID and for inline data, so a key never
+//! reuses a nonce.
 
 use std::fmt;
 
@@ -16,24 +16,24 @@ use ring::{
 };
 use serde::{Deserialize, Serialize};
 
-/// A piece as it is stored, with its tag.
+/// The stored size of a piece, including its authentication tag.
 const SEALED_BYTES: usize = 64 << 10;
 const TAG_BYTES: usize = 16;
-/// Data of a piece.
+/// The plaintext size of a piece.
 pub(crate) const PIECE_BYTES: usize = SEALED_BYTES - TAG_BYTES;
-/// Data of the largest block.
+/// The plaintext size of the largest block.
 pub(crate) const BLOCK_BYTES: usize = data_bytes(BLOCK_BYTES_MAX);
 
-/// How the data of an object is sealed. All of it is text, because records of uploads are JSON.
+/// An object's encryption metadata. The fields are strings because upload records are JSON.
 #[derive(Clone, PartialEq, Eq, Message, Serialize, Deserialize)]
-pub(crate) struct Sealed {
-    /// The object's key, sealed itself; empty: the client brings it with each request.
+pub(crate) struct EncryptionInfo {
+    /// The encrypted object key. Empty if the client supplies the key with each request.
     #[prost(string, tag = "1")]
     pub(crate) key: String,
-    /// Tells whether a key that a client brings is the right one.
+    /// A fingerprint for verifying a client-supplied key.
     #[prost(string, tag = "2")]
     pub(crate) proof: String,
-    /// What the key for data in the head is derived from. Each time that data arrives, it is another one.
+    /// The salt from which the key for inline data is derived. It is unique per upload.
     #[prost(string, tag = "3")]
     pub(crate) salt: String,
 }
@@ -42,20 +42,20 @@ pub(crate) struct Sealed {
 #[derive(Clone)]
 pub(crate) struct ObjectKey(hmac::Key);
 
-/// The key that seals new data, and the record of how.
+/// The key and metadata for encrypting new data.
 #[derive(Debug, Clone)]
 pub(crate) struct Sealer {
     pub(crate) key: ObjectKey,
-    pub(crate) sealed: Sealed,
+    pub(crate) info: EncryptionInfo,
 }
 
-/// The key of some data.
+/// A derived key for one data ID or for inline data.
 pub(crate) struct DataKey(LessSafeKey);
 
-/// Sealed data that was changed, or has another key.
+/// Decryption failed because the data was modified or the key is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the data cannot be decrypted: it is corrupt, or the key is wrong")]
-pub(crate) struct Unopened;
+pub(crate) struct CryptoError;
 
 impl fmt::Debug for ObjectKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -68,10 +68,10 @@ impl ObjectKey {
         Self(hmac::Key::new(hmac::HMAC_SHA256, secret))
     }
 
-    /// The key for what is named so.
-    pub(crate) fn of(&self, name: &[u8]) -> Result<DataKey, Unopened> {
-        let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.0, name).as_ref());
-        key.map(|key| DataKey(LessSafeKey::new(key))).map_err(|_unspecified| Unopened)
+    /// Derives the data key for a data ID or salt.
+    pub(crate) fn derive_key(&self, context: &[u8]) -> Result<DataKey, CryptoError> {
+        let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.0, context).as_ref());
+        key.map(|key| DataKey(LessSafeKey::new(key))).map_err(|_unspecified| CryptoError)
     }
 
     /// Proves possession of this key, and reveals nothing about it.
@@ -85,13 +85,13 @@ impl ObjectKey {
     }
 }
 
-impl Sealed {
-    /// Whether data that is sealed as `one` can be used unchanged where `other` is wanted.
-    pub(crate) fn is_alike(one: &Option<Self>, other: &Option<Self>) -> bool {
-        match (one, other) {
+impl EncryptionInfo {
+    /// Whether data encrypted as `source` can be reused unchanged for an object encrypted as `target`.
+    pub(crate) fn is_compatible(source: &Option<Self>, target: &Option<Self>) -> bool {
+        match (source, target) {
             (None, None) => true,
-            (Some(one), Some(other)) => {
-                one.key.is_empty() == other.key.is_empty() && one.proof == other.proof
+            (Some(source), Some(target)) => {
+                source.key.is_empty() == target.key.is_empty() && source.proof == target.proof
             }
             _ => false,
         }
@@ -99,35 +99,38 @@ impl Sealed {
 }
 
 impl Sealer {
-    pub(crate) fn new(key: ObjectKey, sealed: &Sealed) -> Self {
+    pub(crate) fn new(key: ObjectKey, info: &EncryptionInfo) -> Self {
         let salt = URL_SAFE_NO_PAD.encode(rand::random::<[u8; 16]>());
-        Self { key, sealed: Sealed { salt, ..sealed.clone() } }
+        Self { key, info: EncryptionInfo { salt, ..info.clone() } }
     }
 
-    /// Seals the data in a head.
-    pub(crate) fn inline(&self, data: &[u8]) -> Result<Bytes, Unopened> {
-        self.key.of(self.sealed.salt.as_bytes())?.seal(0, data)
+    pub(crate) fn seal_inline(&self, data: &[u8]) -> Result<Bytes, CryptoError> {
+        self.key.derive_key(self.info.salt.as_bytes())?.seal(0, data)
     }
 }
 
-/// Length of sealed data.
+/// The ciphertext length for a plaintext length.
 pub(crate) fn sealed_bytes(data_bytes: usize) -> usize {
     data_bytes + data_bytes.div_ceil(PIECE_BYTES) * TAG_BYTES
 }
 
-/// How much data a block of such a size has, if it is sealed.
+/// The plaintext capacity of an encrypted block of this size.
 pub(crate) const fn data_bytes(block_bytes: usize) -> usize {
     block_bytes / SEALED_BYTES * PIECE_BYTES
 }
 
 /// The number of a block's first piece.
-pub(crate) fn first_of_block(number: u32) -> u64 {
+pub(crate) fn first_piece_of_block(number: u32) -> u64 {
     u64::from(number) * (BLOCK_BYTES / PIECE_BYTES) as u64
 }
 
-/// Where the pieces are that have a part of a block's data: their numbers there, and their bytes.
-pub(crate) fn pieces(part: &std::ops::Range<usize>, data_bytes: usize) -> (usize, std::ops::Range<usize>) {
-    let (first, end) = (part.start / PIECE_BYTES, part.end.div_ceil(PIECE_BYTES));
+/// Maps a plaintext range of a block to the index of its first piece and the ciphertext range to read.
+pub(crate) fn ciphertext_range(
+    part: &std::ops::Range<usize>,
+    data_bytes: usize,
+) -> (usize, std::ops::Range<usize>) {
+    let first = part.start / PIECE_BYTES;
+    let end = part.end.div_ceil(PIECE_BYTES);
     (first, first * SEALED_BYTES..(end * SEALED_BYTES).min(sealed_bytes(data_bytes)))
 }
 
@@ -138,26 +141,26 @@ fn nonce(number: u64) -> Nonce {
 }
 
 impl DataKey {
-    /// Seals data whose first piece has this number.
-    pub(crate) fn seal(&self, first: u64, data: &[u8]) -> Result<Bytes, Unopened> {
+    /// Encrypts data. `first` is the number of its first piece.
+    pub(crate) fn seal(&self, first: u64, data: &[u8]) -> Result<Bytes, CryptoError> {
         let mut sealed = BytesMut::with_capacity(sealed_bytes(data.len()));
         for (number, piece) in (first..).zip(data.chunks(PIECE_BYTES)) {
             let start = sealed.len();
             sealed.extend_from_slice(piece);
             let tag = self.0.seal_in_place_separate_tag(nonce(number), Aad::empty(), &mut sealed[start..]);
-            sealed.extend_from_slice(tag.map_err(|_unspecified| Unopened)?.as_ref());
+            sealed.extend_from_slice(tag.map_err(|_unspecified| CryptoError)?.as_ref());
         }
         Ok(sealed.freeze())
     }
 
-    /// Opens pieces, the first of which has this number.
-    pub(crate) fn open(&self, first: u64, sealed: &[u8]) -> Result<Bytes, Unopened> {
+    /// Decrypts whole pieces. `first` is the number of the first one.
+    pub(crate) fn open(&self, first: u64, sealed: &[u8]) -> Result<Bytes, CryptoError> {
         let mut data = BytesMut::with_capacity(sealed.len());
         for (number, piece) in (first..).zip(sealed.chunks(SEALED_BYTES)) {
             let start = data.len();
             data.extend_from_slice(piece);
-            let opened = self.0.open_in_place(nonce(number), Aad::empty(), &mut data[start..]);
-            let bytes = opened.map_err(|_unspecified| Unopened)?.len();
+            let plaintext = self.0.open_in_place(nonce(number), Aad::empty(), &mut data[start..]);
+            let bytes = plaintext.map_err(|_unspecified| CryptoError)?.len();
             data.truncate(start + bytes);
         }
         Ok(data.freeze())
@@ -171,39 +174,40 @@ mod tests {
     use super::*;
 
     fn key(secret: u8) -> DataKey {
-        ObjectKey::new(&[secret; 32]).of(b"data").unwrap()
+        ObjectKey::new(&[secret; 32]).derive_key(b"data").unwrap()
     }
 
     #[test]
-    fn sealed_data_is_opened_by_its_own_key_at_its_own_place() {
+    fn decryption_requires_matching_key_and_position() {
         let sealed = key(1).seal(7, b"secret").unwrap();
         assert_eq!(&*key(1).open(7, &sealed).unwrap(), b"secret");
-        assert_eq!(key(1).open(8, &sealed), Err(Unopened));
-        assert_eq!(key(2).open(7, &sealed), Err(Unopened));
+        assert_eq!(key(1).open(8, &sealed), Err(CryptoError));
+        assert_eq!(key(2).open(7, &sealed), Err(CryptoError));
         assert!(!sealed.windows(6).any(|part| part == b"secret"));
-        let mut changed = sealed.to_vec();
-        changed[0] ^= 1;
-        assert_eq!(key(1).open(7, &changed), Err(Unopened));
+        let mut tampered = sealed.to_vec();
+        tampered[0] ^= 1;
+        assert_eq!(key(1).open(7, &tampered), Err(CryptoError));
     }
 
     #[test]
-    fn block_of_sealed_data_fits_a_block() {
+    fn largest_encrypted_block_fits_block_limit() {
         assert_eq!(sealed_bytes(BLOCK_BYTES), BLOCK_BYTES_MAX);
-        assert_eq!(first_of_block(3), 192);
+        assert_eq!(first_piece_of_block(3), 192);
     }
 
     proptest! {
         #[test]
-        fn any_part_is_opened_without_the_rest(bytes in 1_usize..300_000, from in any::<prop::sample::Index>(), to in any::<prop::sample::Index>()) {
+        fn any_range_decrypts_independently(bytes in 1_usize..300_000, from in any::<prop::sample::Index>(), to in any::<prop::sample::Index>()) {
             let data: Vec<u8> = (0..251).cycle().take(bytes).collect();
             let sealed = key(1).seal(64, &data).unwrap();
             prop_assert_eq!(sealed.len(), sealed_bytes(bytes));
-            let (one, two) = (from.index(bytes), to.index(bytes));
+            let one = from.index(bytes);
+                        let two = to.index(bytes);
             let part = one.min(two)..one.max(two) + 1;
-            let (first, stored) = pieces(&part, bytes);
-            let opened = key(1).open(64 + first as u64, &sealed[stored]).unwrap();
+            let (first, stored) = ciphertext_range(&part, bytes);
+            let plaintext = key(1).open(64 + first as u64, &sealed[stored]).unwrap();
             let start = first * PIECE_BYTES;
-            prop_assert_eq!(&opened[part.start - start..part.end - start], &data[part]);
+            prop_assert_eq!(&plaintext[part.start - start..part.end - start], &data[part]);
         }
     }
 }

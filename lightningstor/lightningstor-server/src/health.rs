@@ -11,7 +11,7 @@ use crate::{disks::Disks, metadata::records::DiskState, repair::Recoding};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// What needs attention about a disk, and what to do.
+/// Returns a disk's warnings, each with a remedy.
 pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
     let Some(usage) = disks.usage(disk) else { return Vec::new() };
     let full = usage
@@ -25,7 +25,7 @@ pub(crate) fn warnings(disks: &Disks, disk: DiskId) -> Vec<String> {
     full.into_iter().chain(damaged).collect()
 }
 
-/// Keeps the remark of this process in `photon status` up to date. None of this makes it unready.
+/// Keeps this process's warnings in `photon status` up to date. They do not affect readiness.
 pub(crate) async fn report(disks: Disks, condition: Condition, stop: CancellationToken) {
     while !stop.is_cancelled() {
         match remarks(&disks).join("; ") {
@@ -37,28 +37,30 @@ pub(crate) async fn report(disks: Disks, condition: Condition, stop: Cancellatio
 }
 
 fn remarks(disks: &Disks) -> Vec<String> {
-    let (view, recoding, mut remarks) = (disks.cluster().view(), Recoding::of(disks), Vec::new());
+    let view = disks.cluster().view();
+    let recoding = Recoding::assess(disks);
+    let mut remarks = Vec::new();
     let slots = || view.map.groups().iter().flatten().flatten();
-    for own in disks.own() {
-        let disk = own.id();
+    for local in disks.local() {
+        let disk = local.id();
         remarks.extend(warnings(disks, disk).into_iter().map(|warning| format!("disk {disk} {warning}")));
         if slots().any(|slot| slot.disk == disk && slot.is_filling && slot.former.is_none()) {
             remarks.push(format!("degraded: disk {disk} is still being filled"));
         }
     }
-    if disks.own().iter().any(|own| recoding.bytes_on(&own.usage()) > 0) {
-        let next = if recoding.has_room {
+    if disks.local().iter().any(|local| recoding.bytes_on(&local.usage()) > 0) {
+        let status = if recoding.is_possible {
             "is being re-encoded"
         } else {
             "cannot be re-encoded yet: add space, or upgrade all nodes"
         };
-        remarks.push(format!("degraded: erasure-coded data has too few nodes, and {next}"));
+        remarks.push(format!("degraded: erasure-coded data has too few nodes, and {status}"));
     }
-    let absent = view.disks.iter().filter(|(disk, known)| {
-        (known.record.state == DiskState::Away || disks.is_silent(**disk))
+    let absent = view.disks.iter().filter(|(disk, info)| {
+        (info.record.state == DiskState::Away || disks.is_unresponsive(**disk))
             && slots().any(|slot| slot.disk == **disk)
     });
-    let absent: BTreeSet<_> = absent.map(|(_, known)| &known.address).collect();
+    let absent: BTreeSet<_> = absent.map(|(_, info)| &info.address).collect();
     remarks.extend(absent.into_iter().map(|address| format!("degraded: disks at {address} are unavailable")));
     remarks
 }

@@ -1,25 +1,26 @@
-//! LightningSTOR: object storage that S3's clients take for AWS.
+//! LightningSTOR: S3-compatible object storage.
 //!
-//! What is known of an object, its *head*, is a record of the metadata store; small data is in the head, the rest on disks. One
-//! commit makes an object visible. A request passes `s3` (who signed it, and the codec), `objects` (what can be done, whatever
-//! protocol asks), and then `commits` (changes that wait together share a commit) and `data` (data on its way to and from disks).
-//! Where records are, and what is in them, is in `metadata`.
+//! An object's metadata, its *head*, is one record in the metadata store. Small objects are stored inline in
+//! the head, and larger ones on disks. One commit publishes an object. A request passes through `s3`
+//! (authentication and the codec), `objects` (protocol-independent operations), and then `commits` (group
+//! commit of metadata) and `data` (streaming to and from disks). `metadata` defines the keys and records.
 //!
-//! All processes are alike. `cluster` knows the disks of all of them and which one has what, `disks` reaches them, and `blocks`
-//! spreads data over them. Each disk sees to it by itself that it has all that it should (`repair`). `doctor` finds out
-//! whether anything is lost or left over.
+//! All processes are peers. `cluster` tracks their disks and the placement map, `disks` accesses local and
+//! remote disks, and `blocks` distributes data across them. Each disk restores its own missing blocks
+//! (`repair`). `doctor` finds lost and orphaned data.
 //!
-//! To change what the S3 API can do, start in `s3::codec`; a rule that another protocol would need as well belongs to `objects`.
+//! To extend the S3 API, start in `s3::codec`. A rule that another protocol would also need belongs in
+//! `objects`.
 //!
 //! # Invariants
-//! - Nothing is answered that is not on disks, data and head.
-//! - Nobody sees a part of an upload, and nobody loses one that was acknowledged.
-//! - Data on a disk is noted among the dead before it is there, and is taken from them by the commit that needs it. So whatever
-//!   ends the process, no room is lost.
-//! - Keys of objects are opaque: `//`, `..`, a leading slash and `a` beside `a/b` are four different things.
-//!
-//! # What it refuses
-//! Requests that nobody has signed; anything that it does not do yet, by S3's `NotImplemented`, instead of passing it over.
+//! - A write is acknowledged only after its data and head are durable.
+//! - A partial upload is never visible, and an acknowledged one is never lost.
+//! - Data is recorded as garbage (*dead*) before it is written, and the commit that references it removes
+//!   that record. A crash therefore never leaks space.
+//! - Object keys are opaque: `//`, `..` and a leading slash are not normalized, and `a` can coexist with
+//!   `a/b`.
+//! - Unsigned requests are denied unless a bucket policy or ACL allows them.
+//! - Unsupported features return S3's `NotImplemented` instead of being ignored.
 
 mod access_keys;
 mod acl;

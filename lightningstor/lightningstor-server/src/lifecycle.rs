@@ -1,4 +1,4 @@
-//! Lifecycle rules of a bucket, and what they do to one version. Pure; `runner` carries it out.
+//! A bucket's lifecycle rules and their evaluation for one version. Pure; `runner` applies the results.
 
 mod runner;
 
@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::runner::Runner;
 use crate::{clock::DAY_MS, tags::Tags};
 
-/// Rules of a bucket, as with AWS.
+/// The maximum number of rules per bucket, as in AWS.
 pub(crate) const RULES_MAX: usize = 1_000;
 
-/// A rule.
+/// A lifecycle rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Rule {
@@ -20,17 +20,17 @@ pub(crate) struct Rule {
     /// The rule was written with a top-level `Prefix` instead of a `Filter`, and is returned that way.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_legacy_prefix: bool,
-    /// Objects that are there now are deleted.
+    /// When current versions expire.
     pub(crate) expires: Option<Expiry>,
     /// A delete marker is deleted once it is the only version left.
     pub(crate) ends_markers: bool,
-    /// Noncurrent versions are deleted for good.
+    /// When noncurrent versions are permanently deleted.
     pub(crate) noncurrent: Option<Noncurrent>,
-    /// Uploads in parts that were not completed are aborted.
+    /// The age in days at which incomplete multipart uploads are aborted.
     pub(crate) upload_days: Option<u32>,
 }
 
-/// Which objects a rule is for.
+/// Selects the objects that a rule applies to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Filter {
@@ -52,120 +52,129 @@ pub(crate) enum Expiry {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Noncurrent {
     pub(crate) days: u32,
-    /// So many of the newest noncurrent versions stay in any case.
+    /// The number of newest noncurrent versions to keep regardless of age.
     pub(crate) kept: u32,
 }
 
-/// A version of an object, as rules see it.
+/// The properties of an object version that rules evaluate.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Item {
+pub(crate) struct VersionInfo {
     pub(crate) key: String,
     pub(crate) bytes: u64,
     pub(crate) modified_unix_ms: u64,
     pub(crate) is_marker: bool,
-    /// There is no other version of the object.
-    pub(crate) is_alone: bool,
-    /// How many versions are newer but for the newest one, and since when this is not the newest.
-    pub(crate) behind: Option<(u32, u64)>,
+    pub(crate) is_only_version: bool,
+    /// For a noncurrent version: the number of newer noncurrent versions, and when it became noncurrent.
+    pub(crate) noncurrent: Option<(u32, u64)>,
 }
 
-/// What a rule does to a version.
+/// The action that a rule takes on a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// The object is deleted, as a client would delete it.
     Expire,
-    /// The version is deleted for good.
+    /// The version is permanently deleted.
     Remove,
 }
 
 /// The time at which rules are evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct EvaluationTime {
     pub(crate) unix_ms: u64,
-    /// How long a day is.
+    /// The length of a lifecycle day.
     pub(crate) day_ms: u64,
 }
 
-/// When so many days are over. They end as AWS counts them: at the next midnight.
+/// Adds `days` to a time and rounds up to the next midnight, as AWS does.
 fn end_of_days(since_unix_ms: u64, days: u32, day_ms: u64) -> u64 {
     (since_unix_ms + u64::from(days) * day_ms).next_multiple_of(day_ms)
 }
 
-impl Moment {
-    /// Whether so many days are over since then.
+impl EvaluationTime {
+    /// Whether `days` lifecycle days have passed since `since_unix_ms`.
     fn is_past(self, since_unix_ms: u64, days: u32) -> bool {
         end_of_days(since_unix_ms, days, self.day_ms) <= self.unix_ms
     }
 }
 
-/// Which of the rules ends an object that is there now, and when.
-pub(crate) fn end_of<'a>(rules: &'a [Rule], item: &Item, tags: &Tags) -> Option<(&'a str, u64)> {
-    let end = |rule: &'a Rule| {
-        let is_for = rule.is_enabled && rule.filter.may_be_for(item) && rule.filter.has_tags(tags);
-        let at = match rule.expires.filter(|_| is_for)? {
+/// Returns the ID of the rule that expires a current version first, and the time.
+pub(crate) fn earliest_expiration<'a>(
+    rules: &'a [Rule],
+    item: &VersionInfo,
+    tags: &Tags,
+) -> Option<(&'a str, u64)> {
+    let expiration = |rule: &'a Rule| {
+        let applies =
+            rule.is_enabled && rule.filter.matches_ignoring_tags(item) && rule.filter.has_tags(tags);
+        let due_unix_ms = match rule.expires.filter(|_| applies)? {
             Expiry::Days(days) => end_of_days(item.modified_unix_ms, days, DAY_MS),
-            Expiry::UnixMs(at) => at,
+            Expiry::UnixMs(due_unix_ms) => due_unix_ms,
         };
-        Some((rule.id.as_str(), at))
+        Some((rule.id.as_str(), due_unix_ms))
     };
-    rules.iter().filter_map(end).min_by_key(|(_, at)| *at)
+    rules.iter().filter_map(expiration).min_by_key(|(_, due_unix_ms)| *due_unix_ms)
 }
 
-/// Which of the rules aborts a multipart upload, and when.
-pub(crate) fn abort_of<'a>(rules: &'a [Rule], key: &str, begun_unix_ms: u64) -> Option<(&'a str, u64)> {
-    let eventually = Moment { unix_ms: u64::MAX, day_ms: DAY_MS };
-    let rules = rules.iter().filter(|rule| rule.ends_upload(key, begun_unix_ms, eventually));
+/// Returns the ID of the rule that aborts a multipart upload first, and the time.
+pub(crate) fn earliest_abort<'a>(
+    rules: &'a [Rule],
+    key: &str,
+    created_unix_ms: u64,
+) -> Option<(&'a str, u64)> {
+    let eventually = EvaluationTime { unix_ms: u64::MAX, day_ms: DAY_MS };
+    let rules = rules.iter().filter(|rule| rule.aborts_upload(key, created_unix_ms, eventually));
     rules
-        .filter_map(|rule| Some((rule.id.as_str(), end_of_days(begun_unix_ms, rule.upload_days?, DAY_MS))))
-        .min_by_key(|(_, at)| *at)
+        .filter_map(|rule| Some((rule.id.as_str(), end_of_days(created_unix_ms, rule.upload_days?, DAY_MS))))
+        .min_by_key(|(_, due_unix_ms)| *due_unix_ms)
 }
 
 impl Rule {
-    /// What the rule does to a version. The caller checks the filter's tags ([`Filter::has_tags`]).
-    pub(crate) fn judge(&self, item: &Item, now: Moment) -> Option<Verdict> {
-        if !self.is_enabled || !self.filter.may_be_for(item) {
+    /// Returns the action that is due for a version. The caller checks the filter's tags
+    /// ([`Filter::has_tags`]).
+    pub(crate) fn evaluate(&self, item: &VersionInfo, now: EvaluationTime) -> Option<Verdict> {
+        if !self.is_enabled || !self.filter.matches_ignoring_tags(item) {
             return None;
         }
-        if let Some((newer, since)) = item.behind {
-            let Noncurrent { days, kept } = self.noncurrent?;
-            return (newer >= kept && now.is_past(since, days)).then_some(Verdict::Remove);
+        if let Some((newer, since)) = item.noncurrent {
+            let Noncurrent { days, kept: retained_versions } = self.noncurrent?;
+            return (newer >= retained_versions && now.is_past(since, days)).then_some(Verdict::Remove);
         }
         let is_due = self.expires.is_some_and(|expires| match expires {
             Expiry::Days(days) => now.is_past(item.modified_unix_ms, days),
-            Expiry::UnixMs(at) => at <= now.unix_ms,
+            Expiry::UnixMs(due_unix_ms) => due_unix_ms <= now.unix_ms,
         });
         match item.is_marker {
-            true => (item.is_alone && (self.ends_markers || is_due)).then_some(Verdict::Remove),
+            true => (item.is_only_version && (self.ends_markers || is_due)).then_some(Verdict::Remove),
             false => is_due.then_some(Verdict::Expire),
         }
     }
 
-    /// Whether an upload that was begun then is aborted.
-    pub(crate) fn ends_upload(&self, key: &str, begun_unix_ms: u64, now: Moment) -> bool {
-        let is_due = self.upload_days.is_some_and(|days| now.is_past(begun_unix_ms, days));
-        self.is_enabled && is_due && !self.spares_uploads() && key.starts_with(&self.filter.prefix)
+    /// Whether the rule aborts an upload that was created at `created_unix_ms`.
+    pub(crate) fn aborts_upload(&self, key: &str, created_unix_ms: u64, now: EvaluationTime) -> bool {
+        let is_due = self.upload_days.is_some_and(|days| now.is_past(created_unix_ms, days));
+        self.is_enabled && is_due && !self.has_invalid_upload_filter() && key.starts_with(&self.filter.prefix)
     }
 
-    /// Whether it was to abort uploads of some sizes or with some tags. They have neither, so that it would abort all; it aborts none.
-    /// No such rule is taken any more, but there may be older ones.
-    pub(crate) fn spares_uploads(&self) -> bool {
+    /// Whether the rule combines aborting uploads with a size or tag filter. Uploads have neither, so such a
+    /// rule aborts none rather than all. New rules like this are rejected, but stored ones may exist.
+    pub(crate) fn has_invalid_upload_filter(&self) -> bool {
         let Filter { tags, bytes_above, bytes_below, .. } = &self.filter;
         self.upload_days.is_some() && !(tags.is_empty() && bytes_above.is_none() && bytes_below.is_none())
     }
 }
 
 impl Filter {
-    fn may_be_for(&self, item: &Item) -> bool {
+    fn matches_ignoring_tags(&self, item: &VersionInfo) -> bool {
         item.key.starts_with(&self.prefix)
-            && self.bytes_above.is_none_or(|least| item.bytes > least)
-            && self.bytes_below.is_none_or(|most| item.bytes < most)
-            // What says that an object was deleted has no tags.
+            && self.bytes_above.is_none_or(|min| item.bytes > min)
+            && self.bytes_below.is_none_or(|max| item.bytes < max)
+            // Delete markers have no tags.
             && (!item.is_marker || self.tags.is_empty())
     }
 
-    /// Whether an object has all tags that the rule wants.
+    /// Whether an object has all of the filter's tags.
     pub(crate) fn has_tags(&self, tags: &Tags) -> bool {
-        self.tags.iter().all(|wanted| tags.contains(wanted))
+        self.tags.iter().all(|tag| tags.contains(tag))
     }
 }
 
@@ -175,37 +184,42 @@ mod tests {
 
     const DAY: u64 = DAY_MS;
 
-    fn at(unix_ms: u64) -> Moment {
-        Moment { unix_ms, day_ms: DAY }
+    fn at(unix_ms: u64) -> EvaluationTime {
+        EvaluationTime { unix_ms, day_ms: DAY }
     }
 
-    fn item(key: &str, days_old: u64) -> Item {
-        Item { key: key.to_owned(), bytes: 100, modified_unix_ms: (100 - days_old) * DAY, ..Item::default() }
+    fn item(key: &str, days_old: u64) -> VersionInfo {
+        VersionInfo {
+            key: key.to_owned(),
+            bytes: 100,
+            modified_unix_ms: (100 - days_old) * DAY,
+            ..VersionInfo::default()
+        }
     }
 
-    fn judged(rule: &Rule, item: &Item) -> Option<Verdict> {
-        rule.judge(item, at(100 * DAY))
+    fn evaluate(rule: &Rule, item: &VersionInfo) -> Option<Verdict> {
+        rule.evaluate(item, at(100 * DAY))
     }
 
     #[test]
-    fn objects_go_when_their_days_are_over_and_not_before() {
+    fn objects_expire_exactly_when_due() {
         let filter = Filter { prefix: "logs/".to_owned(), bytes_above: Some(50), ..Filter::default() };
         let rule = Rule { is_enabled: true, filter, expires: Some(Expiry::Days(30)), ..Rule::default() };
-        assert_eq!(judged(&rule, &item("logs/a", 30)), Some(Verdict::Expire));
-        assert_eq!(judged(&rule, &item("logs/a", 29)), None);
-        assert_eq!(judged(&rule, &item("other/a", 30)), None);
-        assert_eq!(judged(&rule, &Item { bytes: 50, ..item("logs/a", 30) }), None);
-        // Noon is counted to the midnight behind it.
-        let noon = Item { modified_unix_ms: 69 * DAY + DAY / 2, ..item("logs/a", 0) };
+        assert_eq!(evaluate(&rule, &item("logs/a", 30)), Some(Verdict::Expire));
+        assert_eq!(evaluate(&rule, &item("logs/a", 29)), None);
+        assert_eq!(evaluate(&rule, &item("other/a", 30)), None);
+        assert_eq!(evaluate(&rule, &VersionInfo { bytes: 50, ..item("logs/a", 30) }), None);
+        // Noon is rounded up to the next midnight.
+        let noon = VersionInfo { modified_unix_ms: 69 * DAY + DAY / 2, ..item("logs/a", 0) };
         assert_eq!(
-            (judged(&rule, &noon), rule.judge(&noon, at(100 * DAY - 1))),
+            (evaluate(&rule, &noon), rule.evaluate(&noon, at(100 * DAY - 1))),
             (Some(Verdict::Expire), None)
         );
-        assert_eq!(judged(&Rule { is_enabled: false, ..rule }, &item("logs/a", 30)), None);
+        assert_eq!(evaluate(&Rule { is_enabled: false, ..rule }, &item("logs/a", 30)), None);
     }
 
     #[test]
-    fn first_rule_that_ends_an_object_is_told() {
+    fn earliest_expiration_is_reported() {
         let rule = |id: &str, expires, tags: &[(&str, &str)]| {
             let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
             let filter = Filter { tags, ..Filter::default() };
@@ -216,41 +230,42 @@ mod tests {
             rule("week", Expiry::Days(7), &[("team", "a")]),
             rule("end", Expiry::UnixMs(500 * DAY), &[]),
         ];
-        let item = Item { modified_unix_ms: 100 * DAY + 1, ..item("a", 0) };
+        let item = VersionInfo { modified_unix_ms: 100 * DAY + 1, ..item("a", 0) };
         let tags = vec![("team".to_owned(), "a".to_owned())];
-        assert_eq!(end_of(&rules, &item, &tags), Some(("week", 108 * DAY)));
-        assert_eq!(end_of(&rules, &item, &Tags::new()), Some(("month", 131 * DAY)));
-        assert_eq!(end_of(&rules[1..2], &item, &Tags::new()), None);
+        assert_eq!(earliest_expiration(&rules, &item, &tags), Some(("week", 108 * DAY)));
+        assert_eq!(earliest_expiration(&rules, &item, &Tags::new()), Some(("month", 131 * DAY)));
+        assert_eq!(earliest_expiration(&rules[1..2], &item, &Tags::new()), None);
     }
 
     #[test]
-    fn old_versions_go_but_for_the_newest_ones() {
+    fn noncurrent_versions_expire_except_newest() {
         let noncurrent = Some(Noncurrent { days: 10, kept: 2 });
         let rule = Rule { is_enabled: true, noncurrent, ..Rule::default() };
-        let behind = |newer, days: u64| Item { behind: Some((newer, (100 - days) * DAY)), ..item("a", 90) };
-        assert_eq!(judged(&rule, &behind(2, 10)), Some(Verdict::Remove));
-        assert_eq!(judged(&rule, &behind(1, 10)), None);
-        assert_eq!(judged(&rule, &behind(2, 9)), None);
-        assert_eq!(judged(&rule, &item("a", 90)), None);
+        let noncurrent_version =
+            |newer, days: u64| VersionInfo { noncurrent: Some((newer, (100 - days) * DAY)), ..item("a", 90) };
+        assert_eq!(evaluate(&rule, &noncurrent_version(2, 10)), Some(Verdict::Remove));
+        assert_eq!(evaluate(&rule, &noncurrent_version(1, 10)), None);
+        assert_eq!(evaluate(&rule, &noncurrent_version(2, 9)), None);
+        assert_eq!(evaluate(&rule, &item("a", 90)), None);
     }
 
     #[test]
-    fn marker_goes_when_nothing_else_is_left() {
+    fn sole_delete_marker_is_removed() {
         let rule = Rule { is_enabled: true, ends_markers: true, ..Rule::default() };
-        let marker = Item { is_marker: true, is_alone: true, ..item("a", 0) };
-        assert_eq!(judged(&rule, &marker), Some(Verdict::Remove));
-        assert_eq!(judged(&rule, &Item { is_alone: false, ..marker }), None);
+        let marker = VersionInfo { is_marker: true, is_only_version: true, ..item("a", 0) };
+        assert_eq!(evaluate(&rule, &marker), Some(Verdict::Remove));
+        assert_eq!(evaluate(&rule, &VersionInfo { is_only_version: false, ..marker }), None);
     }
 
     #[test]
-    fn uploads_are_given_up_after_their_days() {
+    fn uploads_are_aborted_when_due() {
         let rule = Rule { is_enabled: true, upload_days: Some(7), ..Rule::default() };
-        assert!(rule.ends_upload("a", 93 * DAY, at(100 * DAY)));
-        assert!(!rule.ends_upload("a", 94 * DAY, at(100 * DAY)));
+        assert!(rule.aborts_upload("a", 93 * DAY, at(100 * DAY)));
+        assert!(!rule.aborts_upload("a", 94 * DAY, at(100 * DAY)));
     }
 
     #[test]
-    fn rule_for_some_sizes_or_tags_aborts_no_upload() {
+    fn size_or_tag_filter_aborts_no_upload() {
         let tags = vec![("team".to_owned(), "a".to_owned())];
         for (filter, is_aborted) in [
             (Filter { prefix: "logs/".to_owned(), ..Filter::default() }, true),
@@ -259,8 +274,8 @@ mod tests {
             (Filter { tags, ..Filter::default() }, false),
         ] {
             let rule = Rule { is_enabled: true, upload_days: Some(7), filter, ..Rule::default() };
-            assert_eq!(rule.ends_upload("logs/a", 0, at(100 * DAY)), is_aborted, "{rule:?}");
-            assert_eq!(rule.spares_uploads(), !is_aborted, "{rule:?}");
+            assert_eq!(rule.aborts_upload("logs/a", 0, at(100 * DAY)), is_aborted, "{rule:?}");
+            assert_eq!(rule.has_invalid_upload_filter(), !is_aborted, "{rule:?}");
         }
     }
 }

@@ -1,34 +1,34 @@
-//! Until when a version of an object cannot be deleted ("Object Lock" in the S3 user guide). Pure.
+//! Retention periods and legal holds ("Object Lock" in the S3 user guide). Pure.
 
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use crate::clock::DAY_MS;
 
-/// As AWS has it, a hundred years.
+/// 100 years, as in AWS.
 pub(crate) const DAYS_MAX: u32 = 36_500;
 pub(crate) const YEARS_MAX: u32 = 100;
 
-/// Who may still delete a retained version.
+/// The retention mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, prost::Enumeration)]
 #[serde(rename_all = "lowercase")]
 #[repr(i32)]
 pub(crate) enum Mode {
-    /// A caller who has the right to bypass governance, and asks for it.
+    /// An authorized caller can explicitly bypass the retention.
     Governance = 0,
-    /// Nobody.
+    /// No caller can bypass the retention.
     Compliance = 1,
 }
 
-/// What keeps a version from being deleted.
+/// The retention and legal hold of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Message, Serialize, Deserialize)]
 pub(crate) struct Lock {
     #[prost(enumeration = "Mode", tag = "1")]
     pub(crate) mode: i32,
-    /// 0: it is not retained.
+    /// The end of the retention, or 0 for none.
     #[prost(uint64, tag = "2")]
     pub(crate) until_unix_ms: u64,
-    /// Legal hold: the version is kept until this is taken back, whatever its retention.
+    /// A legal hold protects the version until it is removed, regardless of retention.
     #[prost(bool, tag = "3")]
     pub(crate) is_held: bool,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Lock {
 /// The Object Lock configuration of a bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BucketLock {
-    /// For new versions whose requests name no retention.
+    /// The default for new versions whose request specifies no retention.
     pub(crate) retention: Option<Retention>,
 }
 
@@ -58,29 +58,31 @@ impl Lock {
         self.until_unix_ms > now_unix_ms
     }
 
-    /// Whether the version may not be deleted. `bypasses`: the caller bypasses governance, and has the right to.
+    /// Whether the lock prevents deletion. `bypasses` is true if an authorized caller bypasses governance
+    /// mode.
     pub(crate) fn forbids_deletion(&self, now_unix_ms: u64, bypasses: bool) -> bool {
         self.is_held || self.is_retained(now_unix_ms) && !(bypasses && self.mode() == Mode::Governance)
     }
 
-    /// Whether the version may be retained as `wanted` from now on: longer always, and otherwise as it may be deleted.
-    pub(crate) fn may_become(&self, wanted: &Self, now_unix_ms: u64, bypasses: bool) -> bool {
-        let is_longer = wanted.mode == self.mode && wanted.until_unix_ms >= self.until_unix_ms;
+    /// Whether the retention may change to `requested`. Extending it is always allowed; other changes require
+    /// that it has expired or is bypassed.
+    pub(crate) fn allows_change_to(&self, requested: &Self, now_unix_ms: u64, bypasses: bool) -> bool {
+        let is_longer = requested.mode == self.mode && requested.until_unix_ms >= self.until_unix_ms;
         !self.is_retained(now_unix_ms) || is_longer || bypasses && self.mode() == Mode::Governance
     }
 }
 
 impl BucketLock {
-    /// The lock of a new version whose request gave `given`.
-    pub(crate) fn of_new(&self, given: Option<Lock>, now_unix_ms: u64) -> Option<Lock> {
-        let retention = self.retention.filter(|_| given.is_none_or(|lock| lock.until_unix_ms == 0));
-        let Some(Retention { mode, period }) = retention else { return given };
+    /// The lock of a new version: the requested one, with the bucket's default retention if it has none.
+    pub(crate) fn lock_for_new_version(&self, requested: Option<Lock>, now_unix_ms: u64) -> Option<Lock> {
+        let retention = self.retention.filter(|_| requested.is_none_or(|lock| lock.until_unix_ms == 0));
+        let Some(Retention { mode, period }) = retention else { return requested };
         let days = match period {
             Period::Days(days) => days,
             Period::Years(years) => years * 365,
         };
         let until_unix_ms = now_unix_ms + u64::from(days) * DAY_MS;
-        Some(Lock { mode: mode.into(), until_unix_ms, is_held: given.is_some_and(|lock| lock.is_held) })
+        Some(Lock { mode: mode.into(), until_unix_ms, is_held: requested.is_some_and(|lock| lock.is_held) })
     }
 }
 
@@ -95,36 +97,38 @@ mod tests {
     }
 
     #[test]
-    fn version_goes_when_its_time_is_over_or_who_may_passes_governance_over() {
-        let (governance, compliance) = (lock(Mode::Governance, 2_000), lock(Mode::Compliance, 2_000));
+    fn deletion_requires_expiry_or_governance_bypass() {
+        let governance = lock(Mode::Governance, 2_000);
+        let compliance = lock(Mode::Compliance, 2_000);
         assert!(governance.forbids_deletion(NOW, false) && !governance.forbids_deletion(NOW, true));
         assert!(compliance.forbids_deletion(NOW, true) && !compliance.forbids_deletion(2_000, false));
-        let held = Lock { is_held: true, ..Lock::default() };
-        assert!(held.forbids_deletion(u64::MAX, true));
+        let legal_hold = Lock { is_held: true, ..Lock::default() };
+        assert!(legal_hold.forbids_deletion(u64::MAX, true));
     }
 
     #[test]
-    fn retention_is_made_longer_by_anybody_and_shorter_only_past_governance() {
-        let (governance, compliance) = (lock(Mode::Governance, 2_000), lock(Mode::Compliance, 2_000));
-        assert!(compliance.may_become(&lock(Mode::Compliance, 2_001), NOW, false));
+    fn shortening_retention_requires_governance_bypass() {
+        let governance = lock(Mode::Governance, 2_000);
+        let compliance = lock(Mode::Compliance, 2_000);
+        assert!(compliance.allows_change_to(&lock(Mode::Compliance, 2_001), NOW, false));
         for weaker in [lock(Mode::Compliance, 1_999), lock(Mode::Governance, 3_000), Lock::default()] {
-            assert!(!compliance.may_become(&weaker, NOW, true), "{weaker:?}");
-            assert!(compliance.may_become(&weaker, 2_000, false), "{weaker:?}");
+            assert!(!compliance.allows_change_to(&weaker, NOW, true), "{weaker:?}");
+            assert!(compliance.allows_change_to(&weaker, 2_000, false), "{weaker:?}");
         }
-        assert!(!governance.may_become(&lock(Mode::Compliance, 3_000), NOW, false));
-        assert!(governance.may_become(&lock(Mode::Governance, 1_500), NOW, true));
+        assert!(!governance.allows_change_to(&lock(Mode::Compliance, 3_000), NOW, false));
+        assert!(governance.allows_change_to(&lock(Mode::Governance, 1_500), NOW, true));
     }
 
     #[test]
-    fn bucket_retains_new_versions_of_which_nobody_says_more() {
+    fn default_retention_applies_unless_overridden() {
         let retention = Retention { mode: Mode::Compliance, period: Period::Days(1) };
         let bucket = BucketLock { retention: Some(retention) };
-        assert_eq!(bucket.of_new(None, NOW), Some(lock(Mode::Compliance, NOW + DAY_MS)));
-        let given = Some(lock(Mode::Governance, 5_000));
-        assert_eq!(bucket.of_new(given, NOW), given);
-        let held = Lock { is_held: true, ..Lock::default() };
-        let wanted = Lock { is_held: true, ..lock(Mode::Compliance, NOW + DAY_MS) };
-        assert_eq!(bucket.of_new(Some(held), NOW), Some(wanted));
-        assert_eq!(BucketLock::default().of_new(None, NOW), None);
+        assert_eq!(bucket.lock_for_new_version(None, NOW), Some(lock(Mode::Compliance, NOW + DAY_MS)));
+        let requested = Some(lock(Mode::Governance, 5_000));
+        assert_eq!(bucket.lock_for_new_version(requested, NOW), requested);
+        let legal_hold = Lock { is_held: true, ..Lock::default() };
+        let expected = Lock { is_held: true, ..lock(Mode::Compliance, NOW + DAY_MS) };
+        assert_eq!(bucket.lock_for_new_version(Some(legal_hold), NOW), Some(expected));
+        assert_eq!(BucketLock::default().lock_for_new_version(None, NOW), None);
     }
 }

@@ -1,6 +1,6 @@
-//! LightningSTOR's part of the metadata store: its namespace, its keys and records.
+//! LightningSTOR's namespace, keys and records in the metadata store.
 //!
-//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! The rest of the crate uses [`ServiceStore`], regardless of the backend.
 
 pub(crate) mod backends;
 pub(crate) mod head;
@@ -10,20 +10,20 @@ pub(crate) mod records;
 use bytes::Bytes;
 use metadata_store::{Entity, LazyStore, MetadataStore as _, Namespace, StoreError, Version};
 
-/// The namespace, by the table that all services share.
+/// LightningSTOR's entry in the namespace table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "lightningstor", prefix: keys::PREFIX };
 
-/// LightningSTOR's metadata store, whatever the backend, and before there is one.
+/// LightningSTOR's metadata store on any backend. The handle exists before the backend is open.
 pub(crate) type ServiceStore = LazyStore;
 
-/// The value of a record that replaces the stored one, with the fields that a newer process has put there.
-pub(crate) async fn replacing<E: Entity + Sync>(
+/// Encodes a record that replaces the stored one, preserving unknown fields written by a newer release.
+pub(crate) async fn encode_replacement<E: Entity + Sync>(
     store: &LazyStore,
     key: &str,
     record: &E,
 ) -> Result<Bytes, StoreError> {
     match store.get(key, Version::ABSENT).await? {
-        Some(before) => metadata_store::rewrite(key, record, &before.value),
+        Some(previous) => metadata_store::rewrite(key, record, &previous.value),
         None => metadata_store::encode(record),
     }
 }

@@ -1,7 +1,7 @@
 //! Metrics of this service, in addition to the runtime's.
 //!
-//! Whoever counts something holds a clone of its counter. What disks hold is looked up at each scrape. Labels are operations of S3,
-//! states and this process's disks, so the number of series does not grow with buckets, keys or users.
+//! Each component holds clones of its counters, and disk usage is read at scrape time. Labels are S3
+//! operations, states and local disks, so the number of series does not grow with buckets, keys or users.
 
 use std::{fmt, time::Duration};
 
@@ -28,66 +28,68 @@ use crate::{
     metadata::records::DiskState,
 };
 
-/// From a small object that is cached to a large one that a client sends slowly.
+/// Latency buckets, from a cached small object to a slow upload of a large one.
 const BUCKETS_S: [f64; 14] =
     [0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0];
 
-/// Counts requests of S3. Clones count together.
+/// S3 request metrics. Clones share the counters.
 #[derive(Debug, Clone)]
-pub(crate) struct Requests {
-    answers: Family<Answer, Counter>,
-    seconds: Family<Operation, Histogram>,
-    /// Requests whose answers are not sent to their ends.
-    pub(crate) under_way: Gauge,
+pub(crate) struct RequestMetrics {
+    responses: Family<ResponseLabels, Counter>,
+    seconds: Family<OperationLabels, Histogram>,
+    /// Requests whose responses have not been fully sent.
+    pub(crate) in_flight: Gauge,
     pub(crate) received_bytes: Counter,
     pub(crate) sent_bytes: Counter,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Answer {
+struct ResponseLabels {
     operation: String,
     status: &'static str,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Operation {
+struct OperationLabels {
     operation: String,
 }
 
-impl Default for Requests {
+impl Default for RequestMetrics {
     fn default() -> Self {
         Self {
-            answers: Family::default(),
+            responses: Family::default(),
             seconds: Family::new_with_constructor(|| Histogram::new(BUCKETS_S)),
-            under_way: Gauge::default(),
+            in_flight: Gauge::default(),
             received_bytes: Counter::default(),
             sent_bytes: Counter::default(),
         }
     }
 }
 
-impl Requests {
-    /// Registers everything; the registry has the service's prefix already.
+impl RequestMetrics {
+    /// Registers the metrics. `registry` already has the service prefix.
     pub(crate) fn register(&self, registry: &mut Registry) {
-        let help = "Requests of S3 by operation and the class of their answer's status";
-        registry.register("s3_requests", help, self.answers.clone());
-        let help = "Time to the head of the answer, which for uploads comes after all of the data";
+        let help = "S3 requests by operation and response status class";
+        registry.register("s3_requests", help, self.responses.clone());
+        let help = "Time until the response headers, including receiving the body of an upload";
         registry.register("s3_request_seconds", help, self.seconds.clone());
-        registry.register("s3_requests_in_flight", "Requests of S3 under way", self.under_way.clone());
-        let help = "Bytes of the bodies of requests";
+        registry.register("s3_requests_in_flight", "S3 requests in flight", self.in_flight.clone());
+        let help = "Request body bytes received";
         registry.register("s3_received_bytes", help, self.received_bytes.clone());
-        registry.register("s3_sent_bytes", "Bytes of the bodies of answers", self.sent_bytes.clone());
+        registry.register("s3_sent_bytes", "Response body bytes sent", self.sent_bytes.clone());
     }
 
-    /// Counts a request that is answered now.
-    pub(crate) fn answered(&self, operation: &str, status: StatusCode, took: Duration) {
-        let (operation, status) = (operation.to_owned(), class(status));
-        self.seconds.get_or_create(&Operation { operation: operation.clone() }).observe(took.as_secs_f64());
-        self.answers.get_or_create(&Answer { operation, status }).inc();
+    pub(crate) fn record_response(&self, operation: &str, status: StatusCode, elapsed: Duration) {
+        let operation = operation.to_owned();
+        let status = status_class(status);
+        self.seconds
+            .get_or_create(&OperationLabels { operation: operation.clone() })
+            .observe(elapsed.as_secs_f64());
+        self.responses.get_or_create(&ResponseLabels { operation, status }).inc();
     }
 }
 
-fn class(status: StatusCode) -> &'static str {
+fn status_class(status: StatusCode) -> &'static str {
     match status.as_u16() / 100 {
         3 => "3xx",
         4 => "4xx",
@@ -96,7 +98,7 @@ fn class(status: StatusCode) -> &'static str {
     }
 }
 
-/// Counts commits to the metadata store. Clones count together.
+/// Metadata commit metrics. Clones share the histograms.
 #[derive(Debug, Clone)]
 pub(crate) struct CommitMetrics {
     changes: Histogram,
@@ -113,122 +115,127 @@ impl Default for CommitMetrics {
 }
 
 impl CommitMetrics {
-    /// Registers everything; the registry has the service's prefix already.
+    /// Registers the metrics. `registry` already has the service prefix.
     pub(crate) fn register(&self, registry: &mut Registry) {
-        registry.register("commit_changes", "Changes that share one commit", self.changes.clone());
-        let help = "Time that the metadata store takes for a commit";
+        registry.register("commit_changes", "Changes per group commit", self.changes.clone());
+        let help = "Metadata commit latency";
         registry.register("commit_seconds", help, self.seconds.clone());
     }
 
-    /// Carries out a commit of so many changes, and counts it.
-    pub(crate) async fn count<T>(self, changes: usize, commit: impl Future<Output = T>) -> T {
-        let began = Instant::now();
+    /// Awaits a commit, and records its size and latency.
+    pub(crate) async fn measure<T>(self, changes: usize, commit: impl Future<Output = T>) -> T {
+        let start = Instant::now();
         let outcome = commit.await;
         self.changes.observe(changes as f64);
-        self.seconds.observe(began.elapsed().as_secs_f64());
+        self.seconds.observe(start.elapsed().as_secs_f64());
         outcome
     }
 }
 
-/// Counts deleted data on its way out. Clones count together.
+/// Garbage collection metrics. Clones share the counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SweepMetrics {
-    /// How long the oldest data that could go has waited. 0 in processes that do not sweep.
+    /// How long the oldest garbage has been overdue. 0 in processes that do not sweep.
     pub(crate) late_s: Gauge,
-    /// Pieces of data that have gone.
+    /// The number of data IDs deleted.
     pub(crate) swept: Counter,
 }
 
 impl SweepMetrics {
-    /// Registers everything; the registry has the service's prefix already.
+    /// Registers the metrics. `registry` already has the service prefix.
     pub(crate) fn register(&self, registry: &mut Registry) {
-        let help = "How long the oldest deleted data is still on disks after it could have gone";
+        let help = "How long the oldest deleted data has been overdue for garbage collection";
         registry.register("sweep_late_seconds", help, self.late_s.clone());
-        let help = "Pieces of deleted data that this process has removed from all disks";
+        let help = "Deleted objects and parts whose data this process has removed from all disks";
         registry.register("swept_data", help, self.swept.clone());
     }
 }
 
-/// Counts what happens to one disk of this process. Clones count together.
+/// The counters of one local disk. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DiskCounts {
-    /// Reads and writes that the disk has failed.
+    /// Failed reads and writes.
     pub(crate) errors: Counter,
     /// Blocks that were found damaged.
     pub(crate) damaged: Counter,
-    /// Blocks that are being made because the disk lacks them.
+    /// Missing blocks that are being repaired.
     pub(crate) missing: Gauge,
-    /// Blocks that were made again, and their bytes.
+    /// Repaired blocks.
     pub(crate) repaired: Counter,
     pub(crate) repaired_bytes: Counter,
-    /// Blocks that could not be made of what all other disks have.
+    /// Blocks that could not be reconstructed from the other disks.
     pub(crate) unrepairable: Counter,
 }
 
-/// Collects what the disks of this process hold, and which disks of the cluster answer.
+/// Collects the usage of local disks and the states of all disks.
 #[derive(Debug)]
-pub(crate) struct DiskFigures(pub(crate) Disks);
+pub(crate) struct DiskCollector(pub(crate) Disks);
 
-/// A disk of this process at one moment.
-struct Look {
+/// A snapshot of a local disk.
+struct DiskSample {
     id: String,
     usage: Usage,
-    /// Groups whose blocks it does not have completely.
+    /// The number of placement groups being backfilled.
     filling: u64,
     counts: DiskCounts,
 }
 
-/// The name of a figure, its help, and where it is in a look at a disk.
-type Figure = (&'static str, &'static str, fn(&Look) -> u64);
+/// A metric's name, help text and accessor.
+type DiskMetric = (&'static str, &'static str, fn(&DiskSample) -> u64);
 
-const GAUGES: [Figure; 8] = [
-    ("disk_size_bytes", "Bytes of the disk's file system", |look| look.usage.size_bytes),
-    ("disk_free_bytes", "Free bytes of the disk's file system", |look| look.usage.free_bytes),
-    ("disk_live_bytes", "Bytes of data on the disk", |look| look.usage.live_bytes),
-    ("disk_dead_bytes", "Bytes of deleted data whose room the disk has not given back yet", |look| {
-        look.usage.bytes.saturating_sub(look.usage.live_bytes)
+const GAUGES: [DiskMetric; 8] = [
+    ("disk_size_bytes", "Size of the disk's file system", |sample| sample.usage.size_bytes),
+    ("disk_free_bytes", "Free bytes of the disk's file system", |sample| sample.usage.free_bytes),
+    ("disk_live_bytes", "Bytes of data on the disk", |sample| sample.usage.live_bytes),
+    ("disk_dead_bytes", "Bytes of deleted data not yet reclaimed by compaction", |sample| {
+        sample.usage.bytes.saturating_sub(sample.usage.live_bytes)
     }),
-    ("disk_blocks", "Blocks on the disk", |look| look.usage.blocks as u64),
-    ("disk_full", "1 while the disk takes no new blocks for want of room", |look| look.usage.is_full.into()),
-    ("disk_filling_groups", "Groups of blocks, of 1,024, that the disk is being filled with", |look| {
-        look.filling
+    ("disk_blocks", "Blocks on the disk", |sample| sample.usage.blocks as u64),
+    ("disk_full", "1 while the disk rejects new blocks for lack of space", |sample| {
+        sample.usage.is_full.into()
     }),
-    ("disk_missing_blocks", "Blocks that the disk lacks and is getting now; more may follow", |look| {
-        u64::try_from(look.counts.missing.get()).unwrap_or_default()
+    ("disk_filling_groups", "Placement groups, out of 1,024, that the disk is backfilling", |sample| {
+        sample.filling
+    }),
+    ("disk_missing_blocks", "Missing blocks being repaired now; more may be found later", |sample| {
+        u64::try_from(sample.counts.missing.get()).unwrap_or_default()
     }),
 ];
 
-const COUNTERS: [Figure; 5] = [
-    ("disk_errors", "Reads and writes that the disk has failed", |look| look.counts.errors.get()),
-    ("disk_damaged_blocks", "Blocks that were found damaged", |look| look.counts.damaged.get()),
-    ("disk_repaired_blocks", "Blocks that were damaged or missing and were made again", |look| {
-        look.counts.repaired.get()
+const COUNTERS: [DiskMetric; 5] = [
+    ("disk_errors", "Failed disk reads and writes", |sample| sample.counts.errors.get()),
+    ("disk_damaged_blocks", "Blocks that were found damaged", |sample| sample.counts.damaged.get()),
+    ("disk_repaired_blocks", "Damaged or missing blocks that were repaired", |sample| {
+        sample.counts.repaired.get()
     }),
-    ("disk_repaired_bytes", "Bytes of the blocks that were made again", |look| {
-        look.counts.repaired_bytes.get()
-    }),
-    ("disk_unrepairable_blocks", "Times that no disk had enough to make a block again", |look| {
-        look.counts.unrepairable.get()
-    }),
+    ("disk_repaired_bytes", "Bytes of repaired blocks", |sample| sample.counts.repaired_bytes.get()),
+    (
+        "disk_unrepairable_blocks",
+        "Block repairs that failed because too few shards were available",
+        |sample| sample.counts.unrepairable.get(),
+    ),
 ];
 
-impl DiskFigures {
-    /// How many disks of the cluster are in each state, as far as this process knows.
+impl DiskCollector {
+    /// Counts the cluster's disks by state, as seen by this process.
     fn states(&self, view: &View) -> [(&'static str, u64); 4] {
-        let (mut answering, mut silent, mut away, mut failed) = (0, 0, 0, 0);
-        for (disk, known) in &view.disks {
-            match known.record.state {
-                _ if known.record.failure.is_some() => failed += 1,
-                DiskState::Away => away += 1,
-                _ if self.0.is_silent(*disk) => silent += 1,
-                _ => answering += 1,
+        let mut responsive = 0;
+        let mut unresponsive = 0;
+        let mut offline = 0;
+        let mut failed = 0;
+        for (disk, info) in &view.disks {
+            match info.record.state {
+                _ if info.record.failure.is_some() => failed += 1,
+                DiskState::Away => offline += 1,
+                _ if self.0.is_unresponsive(*disk) => unresponsive += 1,
+                _ => responsive += 1,
             }
         }
-        [("answering", answering), ("silent", silent), ("away", away), ("failed", failed)]
+        [("answering", responsive), ("silent", unresponsive), ("away", offline), ("failed", failed)]
     }
 
     fn encode_states(&self, encoder: &mut DescriptorEncoder<'_>, view: &View) -> fmt::Result {
-        let help = "Disks of the cluster by what this process knows of them";
+        let help = "Cluster disks by state, as seen by this process";
         let mut family = encoder.encode_descriptor("disks", help, None, MetricType::Gauge)?;
         for (state, disks) in self.states(view) {
             let labels = [("state", state)];
@@ -238,8 +245,8 @@ impl DiskFigures {
     }
 }
 
-/// Looks at a disk. One that cannot be looked at is left out.
-fn look(disk: &LocalDisk, view: &View) -> Option<Look> {
+/// Returns `None` if the disk's usage cannot be read.
+fn sample_disk(disk: &LocalDisk, view: &View) -> Option<DiskSample> {
     let usage = match disk.disk().usage() {
         Ok(usage) => usage,
         Err(error) => {
@@ -249,26 +256,26 @@ fn look(disk: &LocalDisk, view: &View) -> Option<Look> {
     };
     let slots = view.map.groups().iter().flatten().flatten();
     let filling = slots.filter(|slot| slot.disk == disk.id() && slot.is_filling).count() as u64;
-    Some(Look { id: disk.id().to_string(), usage, filling, counts: disk.counts().clone() })
+    Some(DiskSample { id: disk.id().to_string(), usage, filling, counts: disk.counts().clone() })
 }
 
-impl Collector for DiskFigures {
+impl Collector for DiskCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let view = self.0.cluster().view();
         self.encode_states(&mut encoder, &view)?;
-        let own: Vec<_> = self.0.own().iter().filter_map(|disk| look(disk, &view)).collect();
+        let samples: Vec<_> = self.0.local().iter().filter_map(|disk| sample_disk(disk, &view)).collect();
         for (name, help, value) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for look in &own {
-                let labels = [("disk", look.id.as_str())];
-                ConstGauge::new(value(look)).encode(family.encode_family(&labels)?)?;
+            for sample in &samples {
+                let labels = [("disk", sample.id.as_str())];
+                ConstGauge::new(value(sample)).encode(family.encode_family(&labels)?)?;
             }
         }
         for (name, help, value) in COUNTERS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for look in &own {
-                let labels = [("disk", look.id.as_str())];
-                ConstCounter::new(value(look)).encode(family.encode_family(&labels)?)?;
+            for sample in &samples {
+                let labels = [("disk", sample.id.as_str())];
+                ConstCounter::new(value(sample)).encode(family.encode_family(&labels)?)?;
             }
         }
         Ok(())

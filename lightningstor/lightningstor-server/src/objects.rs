@@ -1,7 +1,8 @@
 //! Protocol-independent bucket and object operations.
 //!
-//! One commit makes an object visible: it compares the bucket and the head that is replaced, puts the new head, claims the data
-//! and leaves the old one's to the dead. Until then nothing of an upload is to be seen, and after it all of it is.
+//! One commit publishes an object: it compares the bucket and the previous head, writes the new head, claims
+//! the new data and queues the old data for garbage collection. An upload therefore becomes visible
+//! atomically.
 
 mod buckets;
 mod history;
@@ -24,12 +25,12 @@ use metadata_store::{MetadataStore as _, StoreError, Version};
 use photon_projects::SYSTEM_PROJECT;
 use photon_runtime::SealingError;
 
-use self::replace::New;
+use self::replace::NewHead;
 pub(crate) use self::{
-    history::{History, HistoryPage},
-    listing::{Listing, ListingPage, Start, folded},
+    history::{VersionPage, VersionQuery},
+    listing::{Listing, ListingPage, Start, common_prefix},
     sealing::Encryption,
-    upload_listing::PendingUpload,
+    upload_listing::UploadQuery,
     uploads::{PART_BYTES_MIN, PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload},
 };
 use crate::{
@@ -37,24 +38,24 @@ use crate::{
     budgets::Budgets,
     catalog::{Bucket, Catalog},
     clock,
-    commits::{Change, Commits, Refused},
-    data::{ArrivalError, Arrived, Data},
+    commits::{Change, CommitError, Commits},
+    data::{DataStore, ReceiveError, ReceivedData},
     digests::Digests,
     encryption::{ObjectKey, Sealer},
     locks::Lock,
     metadata::{
         ServiceStore,
-        head::{ChecksumKind, Details, Head, Listed},
+        head::{ChecksumKind, Details, Head, HeadSummary},
         keys,
     },
     quota_usage::QuotaUsage,
-    quotas::Full,
+    quotas::QuotaExceeded,
 };
 
-/// How often a change is decided again because somebody else was first. Each time somebody gets through.
+/// The limit on optimistic retries. Every conflict means that another writer made progress.
 const ATTEMPTS_MAX: usize = 1_000;
 
-/// Buckets and objects. Clones are of the same ones.
+/// A cloneable handle for bucket and object operations.
 #[derive(Debug, Clone)]
 pub(crate) struct Objects {
     pub(crate) store: ServiceStore,
@@ -62,36 +63,35 @@ pub(crate) struct Objects {
     pub(crate) quota_usage: QuotaUsage,
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) commits: Commits,
-    pub(crate) data: Data,
+    pub(crate) data: DataStore,
 }
 
-/// What a write requires of the object that it replaces.
+/// A precondition on the object that a write replaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum Condition {
-    /// Anything.
     #[default]
     None,
-    /// There is none.
+    /// The object must not exist.
     Absent,
-    /// There is one.
+    /// The object must exist.
     Present,
-    /// It has this ETag.
+    /// The object must have this ETag.
     Etag(String),
-    /// It has another ETag, or there is none.
+    /// The object must be absent or have another ETag.
     NotEtag(String),
-    /// It is still this one, and none that was written since with the same data.
-    Same(Listed),
-    /// It has this size and modification time, or there is none; and `and` holds.
+    /// The object must be this exact version, not a later one with the same data.
+    Unchanged(HeadSummary),
+    /// The object must be absent or have this size and modification time. `and` must hold too.
     Attributes { bytes: Option<i64>, modified_unix_s: Option<i64>, and: Box<Condition> },
 }
 
-/// Why something was not done.
+/// An error from a bucket or object operation.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ObjectError {
     #[error("there is no bucket {0}")]
     NoBucket(String),
     #[error("bucket {0} already exists")]
-    Taken(String),
+    BucketNameTaken(String),
     #[error("this key is reserved: images and backups have moved from this bucket to the system project")]
     ReservedKey,
     #[error("bucket {0} is not empty")]
@@ -101,15 +101,15 @@ pub(crate) enum ObjectError {
     #[error("there is no such version of the object")]
     NoVersion,
     #[error("this version is a delete marker")]
-    Marker,
+    DeleteMarker,
     #[error("Access Denied because object protected by object lock.")]
     Locked,
     #[error("Object Lock is not enabled for this bucket")]
-    NoLocks,
+    ObjectLockDisabled,
     #[error("an Object Lock configuration is present on this bucket, so versioning cannot be suspended")]
-    Locks,
+    ObjectLockEnabled,
     #[error("Object Lock requires versioning to be enabled on the bucket")]
-    NoVersions,
+    VersioningRequired,
     #[error("public policies are blocked by the BlockPublicPolicy setting of the bucket")]
     PublicPolicy,
     #[error("the bucket's ACL has grants; reset it to private before disabling ACLs")]
@@ -132,13 +132,14 @@ pub(crate) enum ObjectError {
     #[error("this is not the key that the object was encrypted with")]
     WrongKey,
     #[error("the object does not meet the precondition")]
-    Condition,
+    PreconditionFailed,
     #[error("quota exceeded in bucket {0}: {1}")]
-    Full(String, Full),
+    QuotaExceeded(String, QuotaExceeded),
     #[error("too many concurrent writes to the object")]
     Contended,
+    /// A compare that accompanies the new head failed, such as the claim on its write intent.
     #[error("the upload took too long, and its data was deleted")]
-    TooLate,
+    ClaimLost,
     #[error("the specified multipart upload does not exist")]
     NoUpload,
     #[error("part {0} was not uploaded, or its ETag or checksum does not match")]
@@ -149,39 +150,40 @@ pub(crate) enum ObjectError {
     NoParts,
     #[error("part {0} is smaller than 5 MiB, and not the last one")]
     SmallPart(u16),
-    #[error("the parts total {found} bytes, but the specified object size is {wanted}")]
-    WrongSize { found: u64, wanted: u64 },
+    #[error("the parts total {actual} bytes, but the specified object size is {expected}")]
+    WrongSize { actual: u64, expected: u64 },
     #[error("The checksum you specified did not match the calculated {} checksum.", .0.name())]
     WrongChecksum(ChecksumKind),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Commit(#[from] CommitError),
     #[error("could not encrypt or decrypt the object's data key")]
     Sealing(#[from] SealingError),
 }
 
 impl Objects {
-    /// The head of an object.
+    /// Reads the head of the current object.
     pub(crate) async fn head(&self, bucket: &Bucket, key: &str) -> Result<Head, ObjectError> {
-        let found = self.store.get(&keys::object(bucket.record.id, key), Version::ABSENT).await?;
-        let found = found.ok_or(ObjectError::NoObject)?;
-        Ok(Head::decode(&found.value).map_err(StoreError::from)?)
+        let record = self.store.get(&keys::object(bucket.record.id, key), Version::ABSENT).await?;
+        let record = record.ok_or(ObjectError::NoObject)?;
+        Ok(Head::decode(&record.value).map_err(StoreError::from)?)
     }
 
-    /// A part of an object's data.
+    /// Streams a range of an object's data.
     pub(crate) fn read(
         &self,
         head: &Head,
         range: Range<u64>,
         key: Option<ObjectKey>,
     ) -> impl Stream<Item = Result<Bytes, BlockError>> + Send + Sync + use<> {
-        // What is in the head is the end of the object.
+        // Inline data follows the data on disks.
         let stored: u64 = head.stored().map(|(_, stored)| stored.bytes).sum();
         let inline = head.open_inline(key.as_ref()).map(|inline| {
-            let part =
-                |at: u64| usize::try_from(at.saturating_sub(stored)).unwrap_or(usize::MAX).min(inline.len());
-            inline.slice(part(range.start)..part(range.end).max(part(range.start)))
+            let inline_offset = |offset: u64| {
+                usize::try_from(offset.saturating_sub(stored)).unwrap_or(usize::MAX).min(inline.len())
+            };
+            inline.slice(inline_offset(range.start)..inline_offset(range.end).max(inline_offset(range.start)))
         });
         let inline = Some(inline.map_err(BlockError::from));
         let inline = stream::iter(inline.filter(|inline| !inline.as_ref().is_ok_and(Bytes::is_empty)));
@@ -191,61 +193,61 @@ impl Objects {
         }
     }
 
-    /// For a bucket of the system project, the same objects with its lower limit on inline data.
+    /// For a bucket of the system project, returns a handle with that project's lower inline limit.
     pub(crate) fn for_system(&self, bucket: &Bucket) -> Option<Box<Self>> {
         let is_system = bucket.record.project == SYSTEM_PROJECT;
         is_system.then(|| Box::new(Self { data: self.data.for_system(), ..self.clone() }))
     }
 
-    /// Receives the data of an object, of which so much is announced. Nobody sees it before [`Objects::put`].
+    /// Receives an upload body. It stays invisible until [`Objects::put`].
     pub(crate) async fn receive<E>(
         &self,
-        sent: impl Stream<Item = Result<Bytes, E>> + Unpin,
-        announced: Option<u64>,
+        body: impl Stream<Item = Result<Bytes, E>> + Unpin,
+        declared_bytes: Option<u64>,
         digests: Digests,
         sealer: Option<Sealer>,
-    ) -> Result<Arrived, ArrivalError<E>> {
-        self.data.receive(sent, announced, digests, sealer).await
+    ) -> Result<ReceivedData, ReceiveError<E>> {
+        self.data.receive(body, declared_bytes, digests, sealer).await
     }
 
-    /// Makes data that has arrived the object of this key, with the headers, tags and lock of `about`.
+    /// Publishes received data under `key`, with the headers, tags and lock in `metadata`.
     pub(crate) async fn put(
         &self,
         mut bucket: Bucket,
         key: &str,
-        mut arrived: Arrived,
-        about: Details,
+        mut received: ReceivedData,
+        metadata: Details,
         condition: &Condition,
-    ) -> Result<Listed, ObjectError> {
-        let mut head = Head::of(&arrived, about).charged(key);
+    ) -> Result<HeadSummary, ObjectError> {
+        let mut head = Head::from_received(&received, metadata).with_charge(key);
         loop {
-            let mut along = Change::default();
-            arrived.stored.iter().for_each(|kept| kept.claim(&mut along));
-            let new = New { head: &head, along: &along, was_begun: false };
-            let named = bucket.clone();
-            let (replaced, ()) = tokio::join!(
+            let mut extra_change = Change::default();
+            received.stored.iter().for_each(|uncommitted| uncommitted.claim(&mut extra_change));
+            let new = NewHead { head: &head, extra_change: &extra_change, is_prechecked: false };
+            let manifest_bucket = bucket.clone();
+            let (result, ()) = tokio::join!(
                 self.replace(&mut bucket, key, Some(new), condition),
-                self.data.write_manifest(&named, key, &head, "")
+                self.data.write_manifest(&manifest_bucket, key, &head, "")
             );
-            let error = match replaced {
-                Ok(listed) => return Ok(listed.unwrap_or(head.listed)),
+            let error = match result {
+                Ok(summary) => return Ok(summary.unwrap_or(head.summary)),
                 Err(error) => error,
             };
-            let again = match error {
-                ObjectError::NotSealed => Box::pin(self.seal_again(&bucket, &head)).await,
+            let reencrypted = match error {
+                ObjectError::NotSealed => Box::pin(self.rewrite_encrypted(&bucket, &head)).await,
                 error => Err(error),
             };
-            self.give_up(&arrived).await;
-            arrived = again?;
-            head = Head::of(&arrived, head.details).charged(key);
+            self.discard(&received).await;
+            received = reencrypted?;
+            head = Head::from_received(&received, head.details).with_charge(key);
         }
     }
 
-    /// Leaves data that nobody wants to the dead, so that its room comes back soon. If that fails, the sweeper finds it in a day.
-    pub(crate) async fn give_up(&self, arrived: &Arrived) {
-        if let Some(kept) = &arrived.stored {
+    /// Queues unused data for garbage collection. If that fails, its write intent expires after a day.
+    pub(crate) async fn discard(&self, received: &ReceivedData) {
+        if let Some(uncommitted) = &received.stored {
             let mut change = Change::default();
-            kept.give_up(&mut change);
+            uncommitted.discard(&mut change);
             if let Err(refused) = self.commits.commit(change).await {
                 tracing::debug!(%refused, "could not release abandoned data; it will be collected in a day");
             }
@@ -254,45 +256,44 @@ impl Objects {
 }
 
 impl Head {
-    /// The head of data that has just arrived.
-    fn of(arrived: &Arrived, about: Details) -> Self {
-        let listed = Listed {
+    fn from_received(received: &ReceivedData, metadata: Details) -> Self {
+        let summary = HeadSummary {
             modified_unix_ms: clock::unix_ms(),
-            bytes: arrived.bytes,
-            md5: arrived.hash(),
+            bytes: received.bytes,
+            md5: received.hash(),
             parts: 0,
-            checksum: arrived.computed.kept.kind.into(),
+            checksum: received.digests.stored.kind.into(),
             is_composite: false,
-            ..Listed::default()
+            ..HeadSummary::default()
         };
-        let stored = arrived.stored.iter().map(|kept| kept.stored.clone()).collect();
-        let checksum = arrived.computed.kept.value.clone().into();
-        let sealed = arrived.sealer.as_ref().map(|sealer| sealer.sealed.clone());
-        let details = Details { checksum, stored, sealed, ..about };
-        Self::new(listed, details, arrived.inline.clone())
+        let stored = received.stored.iter().map(|uncommitted| uncommitted.stored.clone()).collect();
+        let checksum = received.digests.stored.value.clone().into();
+        let encryption = received.sealer.as_ref().map(|sealer| sealer.info.clone());
+        let details = Details { checksum, stored, encryption, ..metadata };
+        Self::new(summary, details, received.inline.clone())
     }
 }
 
-/// The lock of a new version: what the request gives, or the bucket's default.
-fn lock_of_new(bucket: &Bucket, given: Option<Lock>) -> Result<Option<Lock>, ObjectError> {
-    match (&bucket.record.lock, given) {
-        (Some(lock), given) => Ok(lock.of_new(given, clock::unix_ms())),
-        (None, Some(_)) => Err(ObjectError::NoLocks),
+/// The lock of a new version: the requested one, or the bucket's default.
+fn lock_for_new_version(bucket: &Bucket, requested: Option<Lock>) -> Result<Option<Lock>, ObjectError> {
+    match (&bucket.record.lock, requested) {
+        (Some(lock), requested) => Ok(lock.lock_for_new_version(requested, clock::unix_ms())),
+        (None, Some(_)) => Err(ObjectError::ObjectLockDisabled),
         (None, None) => Ok(None),
     }
 }
 
 impl ObjectError {
-    fn in_bucket(bucket: &Bucket, refused: Refused) -> Self {
-        match refused {
-            Refused::Full(full) => Self::Full(bucket.name.clone(), full),
-            refused => refused.into(),
+    fn in_bucket(bucket: &Bucket, error: CommitError) -> Self {
+        match error {
+            CommitError::Full(full) => Self::QuotaExceeded(bucket.name.clone(), full),
+            error => error.into(),
         }
     }
 
-    /// Whether nothing is wrong but that there is no such object or version.
-    pub(crate) fn is_absence(&self) -> bool {
-        matches!(self, Self::NoObject | Self::NoVersion | Self::InvalidVersion | Self::Marker)
+    /// Whether the error only means that the object or version does not exist.
+    pub(crate) fn is_not_found(&self) -> bool {
+        matches!(self, Self::NoObject | Self::NoVersion | Self::InvalidVersion | Self::DeleteMarker)
     }
 }
 

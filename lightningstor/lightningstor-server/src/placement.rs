@@ -1,13 +1,15 @@
 //! Erasure coding and shard placement. Pure: no clock, I/O, randomness or dependency on other modules.
 //!
-//! A [`ErasureCode`] makes shards of a block, and the block of some of them. Blocks are in [groups](group_of), for good. A [`Map`] says
-//! which disk has which shard of a group's blocks, and [`next`] is the way from one map to a better one, whatever has become of
-//! the disks. Records of objects name no disks, and so nothing is written anew when data moves.
+//! An [`ErasureCode`] encodes a block into shards and reconstructs it from a subset. Each block belongs
+//! permanently to one [placement group](group_of). A [`Map`] assigns each group's shards to disks, and
+//! [`next_map`] computes an improved map after disks change. Object records name no disks, so moving data
+//! rewrites no metadata.
 //!
 //! # Invariants
-//! - No disk has two slots of a group; no machine and no zone has, as long as there are enough of them.
-//! - A group has at most one slot at a time that moves for a better balance. What is lost with a dead disk is replaced at once.
-//! - A slot's former disk keeps its shards until the new one has them.
+//! - No disk has two slots of a group. Neither does a node or zone, if the cluster has enough of them.
+//! - Rebalancing moves at most one slot of a group at a time. The slots of a dead disk are reassigned
+//!   immediately.
+//! - A slot's former disk keeps its shards until the new disk has them.
 
 mod erasure;
 mod map;
@@ -15,4 +17,4 @@ mod plan;
 
 pub(crate) use erasure::{CodeError, ErasureCode};
 pub(crate) use map::{GROUPS, Group, Map, SLOTS, Slot, group_of};
-pub(crate) use plan::{Member, State, next};
+pub(crate) use plan::{Member, State, next_map};

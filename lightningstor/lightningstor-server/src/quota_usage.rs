@@ -1,10 +1,11 @@
 //! Quota usage and limits for a project's buckets and access keys.
 //!
-//! One record of each project counts them. Every commit that makes or deletes one compares this record and writes it anew. So no
-//! number of processes exceeds a limit, and nobody has to look at what is there.
+//! One record per project holds the counts. Every commit that creates or deletes a resource does a
+//! compare-and-swap on it, so limits are exact across processes without scanning.
 //!
-//! Projects are deleted in another namespace, which no commit here can compare. So a project is closed here first, by the same record:
-//! that succeeds only if it has nothing, and from then on it gets nothing. No other project ever has its id, so the record stays.
+//! Projects are deleted in another namespace, which these commits cannot compare. A project is therefore
+//! closed first, through the same record: closing requires it to be empty, and blocks new resources. Project
+//! IDs are never reused, so the record is kept.
 
 use std::{fmt, sync::Arc};
 
@@ -13,44 +14,43 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
 use crate::{
-    commits::{Change, Commits, Refused},
+    commits::{Change, CommitError, Commits},
     metadata::{
-        ServiceStore, keys,
+        ServiceStore, encode_replacement, keys,
         records::{AccessKeyRecord, BucketRecord},
-        replacing,
     },
     quotas::ATTEMPTS_MAX,
 };
 
-/// Most buckets of a project, and most access keys, unless an operator has said otherwise.
-const USUAL_MAX: u64 = 1_000;
-/// Viewers can use up a tenth of a project's access keys, and leave the others to editors.
-const VIEWERS_PART: u64 = 10;
+/// The default limit on a project's buckets, and on its access keys.
+const DEFAULT_LIMIT: u64 = 1_000;
+/// Viewers may use a tenth of a project's access keys, which leaves the rest for editors.
+const VIEWER_SHARE_DIVISOR: u64 = 10;
 
-/// What is counted.
+/// A counted resource type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Bucket,
     AccessKey,
-    /// One that was made by somebody who can only make some that read.
+    /// A read-only access key created by a viewer.
     ViewersKey,
 }
 
-/// How many a project has of a kind, and may have.
+/// A project's count and limit for one resource type.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KindUsage {
     pub(crate) count: u64,
-    /// `None`: [`USUAL_MAX`].
+    /// `None`: [`DEFAULT_LIMIT`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     limit: Option<u64>,
 }
 
-/// What a project has and may have.
+/// A project's resource counts and limits.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ProjectUsage {
     pub(crate) buckets: KindUsage,
     pub(crate) access_keys: KindUsage,
-    /// How many of these are viewers'; `None`: nobody has counted them yet.
+    /// The number of access keys created by viewers, or `None` if not counted yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     viewers_keys: Option<u64>,
     /// The project is being deleted, or is gone.
@@ -63,12 +63,12 @@ impl Entity for ProjectUsage {
     const SCHEMA: u32 = 1;
 }
 
-/// Why a project does not get something, or is not closed.
+/// An error while creating a project resource or closing a project.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum QuotaError {
     #[error(
         "quota exceeded: the project may have {}, and has {count}; delete some, or ask an operator to raise it: photon project limit",
-        kind.counted(*limit)
+        kind.format_count(*limit)
     )]
     TooMany { kind: Kind, limit: u64, count: u64 },
     #[error(
@@ -83,8 +83,8 @@ pub(crate) enum QuotaError {
 }
 
 impl Kind {
-    /// So many, in words.
-    fn counted(self, count: u64) -> String {
+    /// Formats a count such as "2 buckets".
+    fn format_count(self, count: u64) -> String {
         let name = match self {
             Self::Bucket => "bucket",
             Self::AccessKey | Self::ViewersKey => "access key",
@@ -94,50 +94,51 @@ impl Kind {
 }
 
 impl KindUsage {
-    /// Most that there may be.
+    /// The effective limit.
     pub(crate) fn limit(&self) -> u64 {
-        self.limit.unwrap_or(USUAL_MAX)
+        self.limit.unwrap_or(DEFAULT_LIMIT)
     }
 }
 
 impl ProjectUsage {
-    fn stock(&mut self, kind: Kind) -> &mut KindUsage {
+    fn usage_mut(&mut self, kind: Kind) -> &mut KindUsage {
         match kind {
             Kind::Bucket => &mut self.buckets,
             Kind::AccessKey | Kind::ViewersKey => &mut self.access_keys,
         }
     }
 
-    fn gain(&mut self, kind: Kind) -> Result<(), QuotaError> {
+    fn increment(&mut self, kind: Kind) -> Result<(), QuotaError> {
         if self.is_closed {
             return Err(QuotaError::Closed);
         }
-        let stock = self.stock(kind);
-        let (limit, count) = (stock.limit(), stock.count);
+        let usage = self.usage_mut(kind);
+        let limit = usage.limit();
+        let count = usage.count;
         if count >= limit {
             return Err(QuotaError::TooMany { kind, limit, count });
         }
         if kind == Kind::ViewersKey {
             let count = self.viewers_keys.unwrap_or_default();
-            let limit = self.access_keys.limit().div_ceil(VIEWERS_PART);
+            let limit = self.access_keys.limit().div_ceil(VIEWER_SHARE_DIVISOR);
             if count >= limit {
                 return Err(QuotaError::TooManyForViewers { limit, count });
             }
             self.viewers_keys = Some(count + 1);
         }
-        self.stock(kind).count += 1;
+        self.usage_mut(kind).count += 1;
         Ok(())
     }
 
-    fn lose(&mut self, kind: Kind) {
-        let stock = self.stock(kind);
-        stock.count = stock.count.saturating_sub(1);
+    fn decrement(&mut self, kind: Kind) {
+        let usage = self.usage_mut(kind);
+        usage.count = usage.count.saturating_sub(1);
         if kind == Kind::ViewersKey {
             self.viewers_keys = self.viewers_keys.map(|count| count.saturating_sub(1));
         }
     }
 
-    /// Closes the project, unless it has something.
+    /// Closes the project if it is empty.
     pub(crate) fn close(&mut self) -> Result<(), QuotaError> {
         if self.buckets.count + self.access_keys.count > 0 {
             return Err(QuotaError::InUse(*self));
@@ -149,96 +150,105 @@ impl ProjectUsage {
 
 impl fmt::Display for ProjectUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let buckets = Kind::Bucket.counted(self.buckets.count);
-        write!(f, "{buckets} and {}", Kind::AccessKey.counted(self.access_keys.count))
+        let buckets = Kind::Bucket.format_count(self.buckets.count);
+        write!(f, "{buckets} and {}", Kind::AccessKey.format_count(self.access_keys.count))
     }
 }
 
-/// Counts what projects have. Clones count together.
+/// Commits resource changes together with the project's counts.
 #[derive(Debug, Clone)]
 pub(crate) struct QuotaUsage {
     store: ServiceStore,
     commits: Commits,
-    turn: Arc<Mutex<()>>,
+    retry_lock: Arc<Mutex<()>>,
 }
 
 impl QuotaUsage {
     pub(crate) fn new(store: ServiceStore, commits: Commits) -> Self {
-        Self { store, commits, turn: Arc::default() }
+        Self { store, commits, retry_lock: Arc::default() }
     }
 
-    /// What a project has and may have.
-    pub(crate) async fn of(&self, project: &str) -> Result<ProjectUsage, StoreError> {
+    /// Reads a project's counts and limits.
+    pub(crate) async fn project_usage(&self, project: &str) -> Result<ProjectUsage, StoreError> {
         Ok(self.read(project).await?.1)
     }
 
-    /// Carries out a change that makes something for a project, if the project may have it.
-    pub(crate) async fn gain(&self, project: &str, kind: Kind, change: &Change) -> Result<Version, Refused> {
-        self.commit(project, change, |held| held.gain(kind)).await
+    /// Commits a change that creates a resource, if the project's limit allows it.
+    pub(crate) async fn commit_create(
+        &self,
+        project: &str,
+        kind: Kind,
+        change: &Change,
+    ) -> Result<Version, CommitError> {
+        self.commit(project, change, |usage| usage.increment(kind)).await
     }
 
-    /// Carries out a change that deletes something of a project.
-    pub(crate) async fn lose(&self, project: &str, kind: Kind, change: &Change) -> Result<Version, Refused> {
+    /// Commits a change that deletes a resource.
+    pub(crate) async fn commit_delete(
+        &self,
+        project: &str,
+        kind: Kind,
+        change: &Change,
+    ) -> Result<Version, CommitError> {
         self.release(project, &[kind], change).await
     }
 
-    /// Commits a change that takes several resources from a project.
+    /// Commits a change that removes several resources from a project.
     pub(crate) async fn release(
         &self,
         project: &str,
         kinds: &[Kind],
         change: &Change,
-    ) -> Result<Version, Refused> {
-        let lose = |held: &mut ProjectUsage| {
-            kinds.iter().for_each(|kind| held.lose(*kind));
+    ) -> Result<Version, CommitError> {
+        let decrement = |usage: &mut ProjectUsage| {
+            kinds.iter().for_each(|kind| usage.decrement(*kind));
             Ok(())
         };
-        self.commit(project, change, lose).await
+        self.commit(project, change, decrement).await
     }
 
-    /// Changes how much a project may have. What is `None` stays as it is.
-    pub(crate) async fn limit(
+    /// Updates a project's limits. `None` leaves a limit unchanged.
+    pub(crate) async fn set_limits(
         &self,
         project: &str,
         buckets: Option<u64>,
         access_keys: Option<u64>,
-    ) -> Result<Version, Refused> {
-        let limit = |held: &mut ProjectUsage| {
-            held.buckets.limit = buckets.or(held.buckets.limit);
-            held.access_keys.limit = access_keys.or(held.access_keys.limit);
+    ) -> Result<Version, CommitError> {
+        let limit = |usage: &mut ProjectUsage| {
+            usage.buckets.limit = buckets.or(usage.buckets.limit);
+            usage.access_keys.limit = access_keys.or(usage.access_keys.limit);
             Ok(())
         };
         self.commit(project, &Change::default(), limit).await
     }
 
-    /// Closes a project for good. It has nothing then, and never will.
-    pub(crate) async fn close(&self, project: &str) -> Result<Version, Refused> {
+    /// Permanently closes an empty project to new resources.
+    pub(crate) async fn close(&self, project: &str) -> Result<Version, CommitError> {
         self.commit(project, &Change::default(), ProjectUsage::close).await
     }
 
-    /// Carries out a change together with what `decide` makes of the project's record.
+    /// Commits a change atomically with an `update` of the project's record.
     async fn commit(
         &self,
         project: &str,
         change: &Change,
-        decide: impl Fn(&mut ProjectUsage) -> Result<(), QuotaError> + Send + Sync,
-    ) -> Result<Version, Refused> {
+        update: impl Fn(&mut ProjectUsage) -> Result<(), QuotaError> + Send + Sync,
+    ) -> Result<Version, CommitError> {
         let key = keys::project(project);
         for attempt in 0..ATTEMPTS_MAX {
-            // Who was not first waits for a turn. Otherwise, all who wait would be refused for what one of them has just written.
-            let _turn = if attempt == 0 { None } else { Some(self.turn.lock().await) };
-            let (version, mut held) = self.read(project).await?;
-            decide(&mut held)?;
+            // Serialize retries. Otherwise each winner's write would make all the others conflict again.
+            let _guard = if attempt == 0 { None } else { Some(self.retry_lock.lock().await) };
+            let (version, mut usage) = self.read(project).await?;
+            update(&mut usage)?;
             let mut change = change.clone();
             change.compares.push(Compare { key: key.clone(), version });
-            change
-                .writes
-                .push(Write::Put { key: key.clone(), value: replacing(&self.store, &key, &held).await? });
+            let value = encode_replacement(&self.store, &key, &usage).await?;
+            change.writes.push(Write::Put { key: key.clone(), value });
             match self.commits.commit(change).await {
-                Err(Refused::Conflict(mut conflict)) => {
-                    conflict.found.retain(|found| found.key != key);
+                Err(CommitError::Conflict(mut conflict)) => {
+                    conflict.found.retain(|mismatch| mismatch.key != key);
                     if !conflict.found.is_empty() {
-                        return Err(Refused::Conflict(conflict));
+                        return Err(CommitError::Conflict(conflict));
                     }
                 }
                 outcome => return outcome,
@@ -249,26 +259,26 @@ impl QuotaUsage {
 
     /// The record of a project, with its version.
     async fn read(&self, project: &str) -> Result<(Version, ProjectUsage), StoreError> {
-        if let Some(found) = self.store.get(&keys::project(project), Version::ABSENT).await? {
-            let mut held: ProjectUsage = found.decode()?;
-            if held.viewers_keys.is_none() {
-                held.viewers_keys = Some(self.count_viewers(project).await?);
+        if let Some(record) = self.store.get(&keys::project(project), Version::ABSENT).await? {
+            let mut usage: ProjectUsage = record.decode()?;
+            if usage.viewers_keys.is_none() {
+                usage.viewers_keys = Some(self.count_viewers(project).await?);
             }
-            return Ok((found.version, held));
+            return Ok((record.version, usage));
         }
-        // What the project has may be older than its record. It is counted once.
-        let mut held = ProjectUsage::default();
-        let is_own = |found: &Record| Ok(found.decode::<BucketRecord>()?.project == project);
-        held.buckets.count = self.count(keys::BUCKETS, is_own).await?;
-        let is_own = |found: &Record| Ok(found.decode::<AccessKeyRecord>()?.project == project);
-        held.access_keys.count = self.count(keys::ACCESS_KEYS, is_own).await?;
-        held.viewers_keys = Some(self.count_viewers(project).await?);
-        Ok((Version::ABSENT, held))
+        // The project's resources may predate its record, so count them once.
+        let mut usage = ProjectUsage::default();
+        let is_in_project = |record: &Record| Ok(record.decode::<BucketRecord>()?.project == project);
+        usage.buckets.count = self.count(keys::BUCKETS, is_in_project).await?;
+        let is_in_project = |record: &Record| Ok(record.decode::<AccessKeyRecord>()?.project == project);
+        usage.access_keys.count = self.count(keys::ACCESS_KEYS, is_in_project).await?;
+        usage.viewers_keys = Some(self.count_viewers(project).await?);
+        Ok((Version::ABSENT, usage))
     }
 
     async fn count_viewers(&self, project: &str) -> Result<u64, StoreError> {
-        let is_counted = |found: &Record| {
-            let key: AccessKeyRecord = found.decode()?;
+        let is_counted = |record: &Record| {
+            let key: AccessKeyRecord = record.decode()?;
             Ok(key.project == project && key.is_viewers)
         };
         self.count(keys::ACCESS_KEYS, is_counted).await
@@ -277,13 +287,14 @@ impl QuotaUsage {
     async fn count(
         &self,
         prefix: &str,
-        is_own: impl Fn(&Record) -> Result<bool, StoreError> + Send + Sync,
+        is_in_project: impl Fn(&Record) -> Result<bool, StoreError> + Send + Sync,
     ) -> Result<u64, StoreError> {
-        let (mut count, mut token) = (0, None);
+        let mut count = 0;
+        let mut token = None;
         loop {
             let page = self.store.scan(prefix, 0, token.as_ref()).await?;
-            for found in &page.records {
-                count += u64::from(is_own(found)?);
+            for record in &page.records {
+                count += u64::from(is_in_project(record)?);
             }
             token = page.next;
             if token.is_none() {

@@ -1,12 +1,15 @@
 //! Bucket quotas.
 //!
-//! No number of processes can exceed a quota, and yet most commits look at none: each row in which usage is counted
-//! ([`crate::usage`]) has an allowance, up to which it may grow. Only who needs more reads the other rows ([`settle`]), and gets some of
-//! what nobody has yet. If that is too little, others first lose what they do not use.
+//! Quotas are exact across processes, yet most commits never read one. Each usage row ([`crate::usage`]) has
+//! an allowance that it may grow to. Only a commit that needs more reads the other rows
+//! ([`acquire_allowance`]) and takes part of the unallocated quota. If that is not enough, it first revokes
+//! other rows' unused allowances.
 //!
-//! - Only one row at a time gets an allowance: the commit compares the quota's record, and writes it anew.
-//! - Anybody may take an allowance away at any time. Its owner finds the row changed, and has a look at the quota before it grows again.
-//! - A row without an allowance may grow for ever. It is written only by a commit that finds that there is no quota.
+//! - Allowances are granted one at a time: the commit compares and rewrites the quota record.
+//! - Any process may revoke an allowance at any time. The row's owner then gets a conflict, and rechecks the
+//!   quota before growing.
+//! - A row without an allowance is unlimited. It is written only by a commit that verifies that no quota
+//!   exists.
 
 mod projects;
 mod recently_full;
@@ -21,20 +24,19 @@ use metadata_store::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::shares::{Step, next_step, outgrown};
+use self::shares::{Step, next_step, stale_allowances};
 pub(crate) use self::{projects::ProjectQuotas, recently_full::RecentlyFull};
 use crate::{
     budgets::Footprint,
     metadata::{ServiceStore, keys},
-    usage::{Changed, Row, Usage},
+    usage::{Row, RowUpdate, Usage},
 };
 
-/// How often something begins anew because somebody else was first. Each time somebody gets through.
+/// The limit on optimistic retries. Every conflict means that another writer made progress.
 pub(crate) const ATTEMPTS_MAX: usize = 1_000;
-/// Allowances that are taken away at the same time.
-const WITHDRAWALS_AT_ONCE: usize = 64;
+const REVOKE_CONCURRENCY: usize = 64;
 
-/// Most that a bucket may hold, with what its objects were before. `None`: any number.
+/// Limits on size and object count, including noncurrent versions. `None` means unlimited.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Quota {
     pub(crate) bytes: Option<u64>,
@@ -47,17 +49,17 @@ impl Entity for Quota {
 }
 
 impl Quota {
-    fn most(&self) -> Usage {
-        let most = |most: Option<u64>| most.and_then(|most| i64::try_from(most).ok()).unwrap_or(i64::MAX);
-        Usage { objects: most(self.objects), bytes: most(self.bytes) }
+    fn limits(&self) -> Usage {
+        let limit =
+            |limit: Option<u64>| limit.and_then(|limit| i64::try_from(limit).ok()).unwrap_or(i64::MAX);
+        Usage { objects: limit(self.objects), bytes: limit(self.bytes) }
     }
 
-    /// What is left of it.
-    fn left(&self, used: &Usage) -> Usage {
-        let most = self.most();
+    fn remaining(&self, used: &Usage) -> Usage {
+        let limit = self.limits();
         Usage {
-            objects: most.objects.saturating_sub(used.objects),
-            bytes: most.bytes.saturating_sub(used.bytes),
+            objects: limit.objects.saturating_sub(used.objects),
+            bytes: limit.bytes.saturating_sub(used.bytes),
         }
     }
 }
@@ -73,20 +75,20 @@ impl fmt::Display for Quota {
     }
 }
 
-/// A bucket has no room for a change.
+/// A change exceeds the quota of a bucket or its project.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("{whose} quota is {quota}, and it holds {} bytes in {} objects", .used.bytes, .used.objects)]
-pub(crate) struct Full {
+#[error("{scope} quota is {quota}, and it holds {} bytes in {} objects", .used.bytes, .used.objects)]
+pub(crate) struct QuotaExceeded {
     pub(crate) bucket: Uuid,
-    whose: &'static str,
+    scope: &'static str,
     quota: Quota,
     used: Usage,
 }
 
-impl Full {
-    /// Whether there would be room for another change. If so, it counts from now on.
-    pub(crate) fn admits(&mut self, change: Usage) -> bool {
-        let fits = change.fits(&self.quota.left(&self.used));
+impl QuotaExceeded {
+    /// Adds a change to the usage if it fits, and returns whether it did.
+    pub(crate) fn try_add(&mut self, change: Usage) -> bool {
+        let fits = change.fits(&self.quota.remaining(&self.used));
         if fits {
             self.used += change;
         }
@@ -94,154 +96,162 @@ impl Full {
     }
 }
 
-/// Why a row may not grow.
+/// An error while obtaining an allowance.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unsettled {
+pub(crate) enum AllowanceError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Full(#[from] Full),
+    Full(#[from] QuotaExceeded),
 }
 
-/// A row, and where it is.
+/// A usage row with its key and version.
 #[derive(Debug, Clone)]
-struct Counted {
+struct StoredRow {
     key: String,
     version: Version,
     row: Row,
 }
 
-/// All that is counted of a bucket, and its quota, as they were at one moment.
+/// A consistent snapshot of a bucket's usage rows and quota.
 #[derive(Debug, Default)]
-pub(crate) struct Books {
+pub(crate) struct BucketUsage {
     quota: Option<(Version, Quota)>,
-    rows: Vec<Counted>,
+    rows: Vec<StoredRow>,
 }
 
-impl Books {
+impl BucketUsage {
     pub(crate) async fn read(store: &ServiceStore, bucket: Uuid) -> Result<Self, StoreError> {
-        let (mut books, mut token, quota) = (Self::default(), None, keys::quota(bucket));
+        let mut snapshot = Self::default();
+        let mut token = None;
+        let quota = keys::quota(bucket);
         loop {
             let page = store.scan(&keys::usage(bucket), 0, token.as_ref()).await?;
-            for found in page.records {
-                if found.key == quota {
-                    books.quota = Some((found.version, found.decode()?));
+            for record in page.records {
+                if record.key == quota {
+                    snapshot.quota = Some((record.version, record.decode()?));
                 } else {
-                    let row = found.decode()?;
-                    books.rows.push(Counted { key: found.key, version: found.version, row });
+                    let row = record.decode()?;
+                    snapshot.rows.push(StoredRow { key: record.key, version: record.version, row });
                 }
             }
             token = page.next;
             if token.is_none() {
-                return Ok(books);
+                return Ok(snapshot);
             }
         }
     }
 
-    /// What the bucket holds.
+    /// The bucket's total usage.
     pub(crate) fn used(&self) -> Usage {
         let mut used = Usage::default();
-        self.rows.iter().for_each(|counted| used += counted.row.used);
+        self.rows.iter().for_each(|stored| used += stored.row.used);
         used
     }
 
-    /// The bucket's metadata. An older release drops the count from rows that it rewrites, so the sum is clamped.
+    /// The bucket's metadata. An older release drops the count from rows that it rewrites, so the sum is
+    /// clamped.
     pub(crate) fn footprint(&self) -> Footprint {
-        self.rows.iter().fold(Footprint::default(), |sum, counted| sum + counted.row.metadata).non_negative()
+        self.rows.iter().fold(Footprint::default(), |sum, stored| sum + stored.row.metadata).non_negative()
     }
 
     pub(crate) fn quota(&self) -> Option<Quota> {
         self.quota.map(|(_, quota)| quota)
     }
 
-    /// Whether there is room for a change.
-    pub(crate) fn check(&self, bucket: Uuid, change: &Usage) -> Result<(), Full> {
-        let (Some((_, quota)), used) = (self.quota, self.used()) else { return Ok(()) };
-        if change.fits(&quota.left(&used)) { Ok(()) } else { Err(Full { bucket, whose: "its", quota, used }) }
+    /// Checks that a change fits within the quota.
+    pub(crate) fn check(&self, bucket: Uuid, change: &Usage) -> Result<(), QuotaExceeded> {
+        let used = self.used();
+        let Some((_, quota)) = self.quota else { return Ok(()) };
+        if change.fits(&quota.remaining(&used)) {
+            Ok(())
+        } else {
+            Err(QuotaExceeded { bucket, scope: "its", quota, used })
+        }
     }
 
-    /// Takes a row out, with its version.
+    /// Removes a row from the snapshot, and returns it with its version.
     fn take(&mut self, key: &str) -> (Version, Row) {
-        let at = self.rows.iter().position(|counted| counted.key == key);
-        at.map_or((Version::ABSENT, Row::NEW), |at| {
-            let Counted { version, row, .. } = self.rows.swap_remove(at);
+        let index = self.rows.iter().position(|stored| stored.key == key);
+        index.map_or((Version::ABSENT, Row::NEW), |index| {
+            let StoredRow { version, row, .. } = self.rows.swap_remove(index);
             (version, row)
         })
     }
 
     fn rows(&self) -> Vec<Row> {
-        self.rows.iter().map(|counted| counted.row).collect()
+        self.rows.iter().map(|stored| stored.row).collect()
     }
 
-    /// Takes the allowances of these rows away.
-    async fn withdraw(&self, store: &ServiceStore, rows: &[usize]) -> Result<(), StoreError> {
-        let rows = rows.iter().filter_map(|at| self.rows.get(*at));
-        let withdrawals: Vec<_> = rows.map(|counted| withdraw(store, counted.clone())).collect();
-        stream::iter(withdrawals).buffer_unordered(WITHDRAWALS_AT_ONCE).try_collect::<()>().await
+    async fn revoke_allowances(&self, store: &ServiceStore, rows: &[usize]) -> Result<(), StoreError> {
+        let rows = rows.iter().filter_map(|index| self.rows.get(*index));
+        let revocations: Vec<_> = rows.map(|stored| revoke_allowance(store, stored.clone())).collect();
+        stream::iter(revocations).buffer_unordered(REVOKE_CONCURRENCY).try_collect::<()>().await
     }
 }
 
-/// Takes a row's allowance away, unless it has got another one meanwhile.
-async fn withdraw(store: &ServiceStore, mut counted: Counted) -> Result<(), StoreError> {
-    let allowed = counted.row.allowed;
+/// Revokes a row's allowance, unless it has been granted a different one since.
+async fn revoke_allowance(store: &ServiceStore, mut stored: StoredRow) -> Result<(), StoreError> {
+    let allowed = stored.row.allowed;
     for _ in 0..ATTEMPTS_MAX {
-        let row = Row { allowed: Some(Usage::LEAST), ..counted.row };
+        let row = Row { allowed: Some(Usage::MIN), ..stored.row };
         let value = metadata_store::encode(&row)?;
-        let conflict = match store.compare_and_set(&counted.key, counted.version, value).await {
+        let conflict = match store.compare_and_set(&stored.key, stored.version, value).await {
             Err(StoreError::Conflict(conflict)) => conflict,
             outcome => return outcome.map(drop),
         };
-        // A busy process writes its row all the time. What the refusal says is newer than what could be read now.
-        let Some(actual) = conflict.found.into_iter().next().and_then(|found| found.actual) else {
+        // A busy process rewrites its row constantly. The value in the conflict saves a read, during which it
+        // would go stale.
+        let Some(actual) = conflict.found.into_iter().next().and_then(|mismatch| mismatch.actual) else {
             return Ok(());
         };
-        counted = Counted { row: actual.decode()?, version: actual.version, key: actual.key };
-        if counted.row.allowed != allowed {
+        stored = StoredRow { row: actual.decode()?, version: actual.version, key: actual.key };
+        if stored.row.allowed != allowed {
             return Ok(());
         }
     }
     Ok(())
 }
 
-/// Somebody else was first again and again.
+/// The error for exhausted retries.
 pub(crate) fn contended() -> StoreError {
     StoreError::unavailable("too many processes write to the bucket at once")
 }
 
-/// Gets an allowance for a row that is to grow, in the commit that changes it. `own` is its key.
-pub(crate) async fn settle(
+/// Obtains an allowance for the growing row at `row_key`, as part of the commit that updates it.
+pub(crate) async fn acquire_allowance(
     store: &ServiceStore,
     bucket: Uuid,
-    own: &str,
-    changed: &mut Changed,
+    row_key: &str,
+    update: &mut RowUpdate,
     commit: &mut Commit,
-) -> Result<(), Unsettled> {
+) -> Result<(), AllowanceError> {
     for _ in 0..ATTEMPTS_MAX {
-        let mut books = Books::read(store, bucket).await?;
-        books.check(bucket, &changed.change)?;
-        (changed.version, changed.row) = books.take(own);
-        changed.row.used += changed.change;
+        let mut snapshot = BucketUsage::read(store, bucket).await?;
+        snapshot.check(bucket, &update.change)?;
+        (update.version, update.row) = snapshot.take(row_key);
+        update.row.used += update.change;
         let key = keys::quota(bucket);
-        let Some((version, quota)) = books.quota else {
-            changed.row.allowed = None;
+        let Some((version, quota)) = snapshot.quota else {
+            update.row.allowed = None;
             commit.compares.push(Compare { key, version: Version::ABSENT });
             return Ok(());
         };
-        match next_step(&quota, &books.rows(), &changed.row.used, &changed.change) {
+        match next_step(&quota, &snapshot.rows(), &update.row.used, &update.change) {
             Step::Allow(allowed) => {
-                changed.row.allowed = Some(allowed);
+                update.row.allowed = Some(allowed);
                 commit.compares.push(Compare { key: key.clone(), version });
                 commit.writes.push(Write::Put { key, value: metadata_store::encode(&quota)? });
                 return Ok(());
             }
-            Step::Withdraw(idle) => books.withdraw(store, &idle).await?,
+            Step::Revoke(idle_rows) => snapshot.revoke_allowances(store, &idle_rows).await?,
         }
     }
     Err(contended().into())
 }
 
-/// Gives a bucket a quota, or takes it away, if the bucket is as `unchanged` says. Then the quota is in force. If it fails in between,
-/// it may be there without being in force everywhere; whoever sets it again ends that.
+/// Sets or removes a bucket's quota if the compare `unchanged` holds. On success, every process enforces it.
+/// After a partial failure, it may be stored but not enforced everywhere until it is set again.
 pub(crate) async fn set(
     store: &ServiceStore,
     bucket: Uuid,
@@ -258,12 +268,13 @@ pub(crate) async fn set(
         Commit { compares: vec![unchanged], writes: vec![write], idempotency_id, ..Commit::default() };
     store.commit(commit).await?;
     for _ in 0..ATTEMPTS_MAX {
-        let books = Books::read(store, bucket).await?;
-        let outgrown = books.quota().map_or_else(Vec::new, |quota| outgrown(&quota, &books.rows()));
-        if outgrown.is_empty() {
+        let snapshot = BucketUsage::read(store, bucket).await?;
+        let stale_rows =
+            snapshot.quota().map_or_else(Vec::new, |quota| stale_allowances(&quota, &snapshot.rows()));
+        if stale_rows.is_empty() {
             return Ok(());
         }
-        books.withdraw(store, &outgrown).await?;
+        snapshot.revoke_allowances(store, &stale_rows).await?;
     }
     Err(contended())
 }

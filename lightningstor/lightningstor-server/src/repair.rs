@@ -1,7 +1,7 @@
-//! Repairs a disk: it gets all shards that are assigned to it, and in the end has no others.
+//! Anti-entropy repair: each disk acquires the shards assigned to it, and hands off all others.
 //!
-//! A disk asks the others of its groups what they have, and takes or makes what it lacks. So it makes no difference why something
-//! is missing: a new disk, a dead one, a write that it was too slow for, a damaged block.
+//! A disk lists the blocks of the other disks in its groups, and copies or reconstructs what it lacks. This
+//! one mechanism covers new disks, lost disks, missed writes and damaged blocks.
 
 mod recoding;
 mod scrub;
@@ -24,40 +24,39 @@ pub(crate) use self::{recoding::Recoding, scrub::scrub};
 use crate::{
     blocks::{BlockError, Blocks},
     cluster::View,
-    disks::{DiskError, Due, LocalDisk},
+    disks::{DiskError, LocalDisk, RepairWork},
     metadata::records::DiskState,
     shards::ShardId,
     throttle::Throttle,
 };
 
-/// How often a disk compares all that it has with the others, lest something was missed.
-const EVERY: Duration = Duration::from_secs(3_600);
-/// How often a disk looks for blocks that it could not hand over before.
-const TRIM_EVERY: Duration = Duration::from_secs(15);
-/// Pause before a failed pass is tried again.
-const PAUSE: Duration = Duration::from_secs(5);
-/// First pause between two passes while anything is left to re-encode.
-const RECODING_PAUSE: Duration = Duration::from_secs(1);
-/// Blocks that are made at once.
-const AT_ONCE: usize = 4;
-/// Blocks of which others are asked together.
-const ASKED_MAX: usize = 5_000;
-/// Blocks and silent disks that a pass may skip. If it has to skip more, too much is away for it to get anywhere.
+/// How often a disk compares all of its groups with the other disks, as a safety net.
+const FULL_PASS_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How often a disk retries handing off misplaced blocks.
+const TRIM_INTERVAL: Duration = Duration::from_secs(15);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The initial delay between passes while shards remain to be re-encoded.
+const RECODING_BACKOFF_MIN: Duration = Duration::from_secs(1);
+const REPAIR_CONCURRENCY: usize = 4;
+/// The number of blocks checked for handoff at a time.
+const TRIM_BATCH_MAX: usize = 5_000;
+/// The number of blocks and unresponsive disks that a pass may skip. Beyond that, too much is unavailable to
+/// make progress.
 const SKIPPED_MAX: usize = 10_000;
 
-/// Keeps one disk complete.
+/// The repair task of one local disk.
 #[derive(Debug)]
 pub(crate) struct Repair {
     pub(crate) disk: LocalDisk,
     pub(crate) blocks: Blocks,
-    pub(crate) pace: Arc<Throttle>,
+    pub(crate) throttle: Arc<Throttle>,
 }
 
-/// Why a disk is not complete yet.
+/// An error that leaves a repair pass incomplete.
 #[derive(Debug, thiserror::Error)]
 enum RepairError {
     #[error("could not list the blocks of disk {disk}")]
-    Silent {
+    Listing {
         disk: DiskId,
         #[source]
         source: DiskError,
@@ -70,16 +69,16 @@ enum RepairError {
     Store(#[from] StoreError),
 }
 
-/// What a pass has skipped: how much, and why the first was not done.
+/// The number of errors that a pass has skipped, and the first of them.
 #[derive(Debug, Default)]
-struct Skipped(Mutex<(usize, Option<RepairError>)>);
+struct SkippedErrors(Mutex<(usize, Option<RepairError>)>);
 
-impl Skipped {
-    /// Goes on where the fault is that of one block, or of one other disk.
-    fn pass_over(&self, done: Result<(), RepairError>) -> Result<(), RepairError> {
-        let error = match done {
-            Err(error @ (RepairError::Block(_) | RepairError::Silent { .. })) => error,
-            done => return done,
+impl SkippedErrors {
+    /// Records and ignores an error that affects only one block or one other disk.
+    fn tolerate(&self, result: Result<(), RepairError>) -> Result<(), RepairError> {
+        let error = match result {
+            Err(error @ (RepairError::Block(_) | RepairError::Listing { .. })) => error,
+            result => return result,
         };
         let mut skipped = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         skipped.0 += 1;
@@ -90,193 +89,207 @@ impl Skipped {
         Ok(())
     }
 
-    /// Whether everything was done.
-    fn end(self) -> Result<(), RepairError> {
+    /// Returns the first skipped error, if any.
+    fn into_result(self) -> Result<(), RepairError> {
         let (_, first) = self.0.into_inner().unwrap_or_else(PoisonError::into_inner);
         first.map_or(Ok(()), Err)
     }
 }
 
-/// Slots that a disk has, by their groups.
-type Places = BTreeMap<usize, usize>;
+/// Maps each of a disk's placement groups to its slot index.
+type SlotsByGroup = BTreeMap<usize, usize>;
 
 impl Repair {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
-        let all = || Due { groups: (0..GROUPS).collect(), ..Due::default() };
-        let (mut due, mut backoff, mut compared) = (all(), RECODING_PAUSE, Instant::now());
+        let all_groups = || RepairWork { groups: (0..GROUPS).collect(), ..RepairWork::default() };
+        let mut pending = all_groups();
+        let mut backoff = RECODING_BACKOFF_MIN;
+        let mut last_full_pass = Instant::now();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
             let work = async {
-                let completed = self.complete(&view, &due).await;
-                // A full disk gets room by that, and so can be completed.
-                let trimmed = self.trim(&view).await;
-                completed.and(trimmed)
+                let repair_result = self.repair_pass(&view, &pending).await;
+                // Trim even after an error: it frees the space that a full disk needs for repair.
+                let trim_result = self.trim(&view).await;
+                repair_result.and(trim_result)
             };
             match stop.run_until_cancelled(work).await {
                 None => return,
-                Some(Ok(())) => due = Due::default(),
+                Some(Ok(())) => pending = RepairWork::default(),
                 Some(Err(error)) => {
                     tracing::info!(disk = %self.disk.id(), error = %chain(&error), "disk repair is incomplete");
                     tokio::select! {
                         () = stop.cancelled() => return,
-                        () = sleep(PAUSE) => {}
+                        () = sleep(RETRY_DELAY) => {}
                     }
-                    due.add(self.disk.checks().take());
+                    pending.add(self.disk.repair_queue().take());
                     continue;
                 }
             }
             // Views are also published when nothing in them has changed.
-            let differs = |now: &Arc<View>| !Arc::ptr_eq(&now.map, &view.map) || now.disks != view.disks;
+            let differs =
+                |latest: &Arc<View>| !Arc::ptr_eq(&latest.map, &view.map) || latest.disks != view.disks;
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.until_recoding(compared + backoff) => {
-                    (due, backoff, compared) = (all(), (backoff * 2).min(EVERY), Instant::now());
+                () = self.until_recoding(last_full_pass + backoff) => {
+                    pending = all_groups();
+                                        backoff = (backoff * 2).min(FULL_PASS_INTERVAL);
+                                        last_full_pass = Instant::now();
                 }
-                more = self.disk.checks().next() => due = more,
-                changed = views.wait_for(differs) => if changed.is_err() { return } else { backoff = RECODING_PAUSE },
-                () = sleep_until(compared + EVERY) => (due, compared) = (all(), Instant::now()),
-                () = sleep(TRIM_EVERY) => {}
+                queued_work = self.disk.repair_queue().next() => pending = queued_work,
+                changed = views.wait_for(differs) => if changed.is_err() { return } else { backoff = RECODING_BACKOFF_MIN },
+                () = sleep_until(last_full_pass + FULL_PASS_INTERVAL) => (pending, last_full_pass) = (all_groups(), Instant::now()),
+                () = sleep(TRIM_INTERVAL) => {}
             }
         }
     }
 
-    /// Returns when any disk has shards that should become copies, but not before `earliest`.
+    /// Waits until some disk has shards to re-encode, and at least until `earliest`.
     async fn until_recoding(&self, earliest: Instant) {
         let disks = self.blocks.disks();
         sleep_until(earliest).await;
         loop {
-            let recoding = Recoding::of(disks);
+            let recoding = Recoding::assess(disks);
             if disks
                 .cluster()
                 .view()
-                .with_data()
+                .readable_disks()
                 .filter_map(|disk| disks.usage(disk))
                 .any(|usage| recoding.bytes_on(&usage) > 0)
             {
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    fn places(&self, view: &View) -> Places {
-        let own = |group: &[Option<crate::placement::Slot<DiskId>>]| {
+    fn assigned_slots(&self, view: &View) -> SlotsByGroup {
+        let own_slot = |group: &[Option<crate::placement::Slot<DiskId>>]| {
             group.iter().position(|slot| slot.is_some_and(|slot| slot.disk == self.disk.id()))
         };
-        view.map.groups().iter().enumerate().filter_map(|(group, slots)| Some((group, own(slots)?))).collect()
+        view.map
+            .groups()
+            .iter()
+            .enumerate()
+            .filter_map(|(group, slots)| Some((group, own_slot(slots)?)))
+            .collect()
     }
 
-    /// Takes or makes what is missing of the groups that are due, and of those that the disk is new to. One that has failed stays as it
-    /// is.
-    async fn complete(&self, view: &View, due: &Due) -> Result<(), RepairError> {
+    /// Repairs damaged blocks, the groups in `pending`, and the groups that the disk is backfilling. Does
+    /// nothing on a failed disk.
+    async fn repair_pass(&self, view: &View, pending: &RepairWork) -> Result<(), RepairError> {
         if self.disk.failure().is_some() {
             return Ok(());
         }
-        let skipped = Skipped::default();
-        for block in due.damaged.iter().filter_map(|block| ShardId::of(*block)) {
-            skipped.pass_over(self.make(block, block.code).await)?;
+        let skipped = SkippedErrors::default();
+        for block in pending.damaged.iter().filter_map(|block| ShardId::from_block_id(*block)) {
+            skipped.tolerate(self.repair_shard(block, block.code).await)?;
         }
-        let places = self.places(view);
-        let is_new =
-            |group: usize, place: usize| view.map.groups()[group][place].is_some_and(|slot| slot.is_filling);
-        let new: Vec<_> = places
+        let slots_by_group = self.assigned_slots(view);
+        let is_backfilling = |group: usize, slot_index: usize| {
+            view.map.groups()[group][slot_index].is_some_and(|slot| slot.is_filling)
+        };
+        let backfilling: Vec<_> = slots_by_group
             .iter()
-            .filter(|(group, place)| is_new(**group, **place))
+            .filter(|(group, slot_index)| is_backfilling(**group, **slot_index))
             .map(|(group, _)| *group)
             .collect();
-        let groups: Vec<_> = places
+        let groups: Vec<_> = slots_by_group
             .keys()
             .copied()
-            .filter(|group| due.groups.contains(group) || new.contains(group))
+            .filter(|group| pending.groups.contains(group) || backfilling.contains(group))
             .collect();
         let slots = groups.iter().flat_map(|group| view.map.groups()[*group].iter().flatten());
-        let with_data: BTreeSet<_> = view.with_data().collect();
+        let readable_disks: BTreeSet<_> = view.readable_disks().collect();
         let sources: BTreeSet<_> = slots
             .flat_map(|slot| [Some(slot.disk), slot.former])
             .flatten()
-            // A disk that leaves without a successor has no slots any more.
+            // A disk that drains without a replacement has no slots, but still has data.
             .chain(
                 view.disks
                     .iter()
-                    .filter(|(_, known)| known.record.reduces_redundancy && !groups.is_empty())
+                    .filter(|(_, info)| info.record.reduces_redundancy && !groups.is_empty())
                     .map(|(disk, _)| *disk),
             )
-            .filter(|disk| *disk != self.disk.id() && with_data.contains(disk))
+            .filter(|disk| *disk != self.disk.id() && readable_disks.contains(disk))
             .collect();
-        // One that answers again before the others are done has not been asked all the same.
-        let (silent, answering): (Vec<_>, Vec<_>) =
-            sources.into_iter().partition(|source| self.blocks.disks().is_silent(*source));
-        for source in answering {
-            skipped.pass_over(self.take_from(source, &groups, &places, &skipped).await)?;
+        // Partition once: a disk that recovers during the pass has still not been listed.
+        let (unresponsive, responsive): (Vec<_>, Vec<_>) =
+            sources.into_iter().partition(|source| self.blocks.disks().is_unresponsive(*source));
+        for source in responsive {
+            skipped.tolerate(self.repair_from(source, &groups, &slots_by_group, &skipped).await)?;
         }
-        skipped.end()?;
-        if let Some(disk) = silent.first().filter(|_| !new.is_empty()) {
-            let source = DiskError::Away("its process is not responding".to_owned());
-            return Err(RepairError::Silent { disk: *disk, source });
+        skipped.into_result()?;
+        if let Some(disk) = unresponsive.first().filter(|_| !backfilling.is_empty()) {
+            let source = DiskError::Unreachable("its process is not responding".to_owned());
+            return Err(RepairError::Listing { disk: *disk, source });
         }
-        if !new.is_empty() {
-            self.blocks.disks().cluster().finish(self.disk.id(), &new).await?;
+        if !backfilling.is_empty() {
+            self.blocks.disks().cluster().finish_backfill(self.disk.id(), &backfilling).await?;
         }
         Ok(())
     }
 
-    /// Makes the shards of blocks that another disk knows and this one lacks.
-    async fn take_from(
+    /// Repairs this disk's missing shards of the blocks that `source` lists.
+    async fn repair_from(
         &self,
         source: DiskId,
         groups: &[usize],
-        places: &Places,
-        skipped: &Skipped,
+        slots_by_group: &SlotsByGroup,
+        skipped: &SkippedErrors,
     ) -> Result<(), RepairError> {
-        let mut behind = None;
+        let mut after = None;
         loop {
-            let listed = self.blocks.disks().list(source, behind, groups).await;
-            let listed = listed.map_err(|error| RepairError::Silent { disk: source, source: error })?;
-            let recoding = Recoding::of(self.blocks.disks());
-            let own = |block: &BlockId| {
-                let shard = ShardId::of(*block)?;
+            let page = self.blocks.disks().list(source, after, groups).await;
+            let page = page.map_err(|error| RepairError::Listing { disk: source, source: error })?;
+            let recoding = Recoding::assess(self.blocks.disks());
+            let local_shard = |block: &BlockId| {
+                let shard = ShardId::from_block_id(*block)?;
                 let code = if recoding.applies_to(shard.code) { ErasureCode::Copies } else { shard.code };
-                let own = code.shard_of(*places.get(&shard.group())?)?;
-                Some((ShardId { shard: own, code, ..shard }, shard.code))
+                let shard_index = code.shard_of(*slots_by_group.get(&shard.group())?)?;
+                Some((ShardId { shard: shard_index, code, ..shard }, shard.code))
             };
-            let missing = listed.blocks.iter().filter_map(own);
-            let missing =
-                missing.filter(|(own, _)| !self.disk.has(own.on_disk()) && !self.disk.was_deleted(own.data));
+            let missing = page.blocks.iter().filter_map(local_shard);
+            let missing = missing.filter(|(local_shard, _)| {
+                !self.disk.has(local_shard.on_disk()) && !self.disk.was_deleted(local_shard.data)
+            });
             let missing: BTreeMap<_, _> = missing.collect();
-            // If it fails, they are missing until the next attempt counts anew.
+            // After a failure, the gauge keeps its value until the next attempt recounts.
             self.disk.counts().missing.set(i64::try_from(missing.len()).unwrap_or(i64::MAX));
             stream::iter(missing.into_iter().map(Ok))
-                .try_for_each_concurrent(AT_ONCE, |(own, from)| self.make_missing(own, from, skipped))
+                .try_for_each_concurrent(REPAIR_CONCURRENCY, |(local_shard, from)| {
+                    self.repair_missing(local_shard, from, skipped)
+                })
                 .await?;
-            behind = listed.next_behind;
-            if behind.is_none() {
+            after = page.next_after;
+            if after.is_none() {
                 return Ok(());
             }
         }
     }
 
-    async fn make_missing(
+    async fn repair_missing(
         &self,
         shard: ShardId,
         from: ErasureCode,
-        skipped: &Skipped,
+        skipped: &SkippedErrors,
     ) -> Result<(), RepairError> {
-        skipped.pass_over(self.make(shard, from).await)?;
+        skipped.tolerate(self.repair_shard(shard, from).await)?;
         self.disk.counts().missing.dec();
         Ok(())
     }
 
     /// Writes a shard to the disk: copied from another disk, or restored from shards of the code `from`.
-    async fn make(&self, shard: ShardId, from: ErasureCode) -> Result<(), RepairError> {
-        let made = match from == shard.code {
-            true => self.blocks.whole_shard(shard, Some(self.disk.id())).await,
-            false => self.blocks.whole_block(ShardId { code: from, ..shard }).await,
+    async fn repair_shard(&self, shard: ShardId, from: ErasureCode) -> Result<(), RepairError> {
+        let result = match from == shard.code {
+            true => self.blocks.read_whole_shard(shard, Some(self.disk.id())).await,
+            false => self.blocks.read_whole_block(ShardId { code: from, ..shard }).await,
         };
-        let data = match made {
+        let data = match result {
             Ok(data) => data,
-            // An upload that broke off has left less than a block. Where nobody is missing, waiting does not help.
-            Err(error @ BlockError::Lost { .. }) if self.blocks.is_everybody_there() => {
+            // An interrupted upload can leave too few shards. If all disks respond, retrying cannot help.
+            Err(error @ BlockError::Lost { .. }) if self.blocks.all_disks_respond() => {
                 self.disk.counts().unrepairable.inc();
                 tracing::warn!(error = %chain(&error), "a block cannot be restored");
                 return Ok(());
@@ -284,7 +297,7 @@ impl Repair {
             Err(error) => return Err(error.into()),
         };
         let bytes = data.len() as u64;
-        self.pace.take(data.len()).await;
+        self.throttle.take(data.len()).await;
         match self.blocks.disks().write(self.disk.id(), shard.on_disk(), data, true).await {
             Ok(()) => {
                 self.disk.counts().repaired.inc();
@@ -296,54 +309,59 @@ impl Repair {
         }
     }
 
-    /// Deletes what other disks are to have in place of this one. Those that lack something get it first: whoever wrote it may have
-    /// known an older map, and then nobody else has it. A disk that was away may have what was deleted since, and gives nothing until
-    /// that is found out. What cannot be given away, because a disk is full or does not answer, stays here for now.
+    /// Hands off and deletes blocks that are assigned to other disks.
+    ///
+    /// Missing blocks are copied first, because a writer with a stale map may have stored the only copy here.
+    /// A disk marked offline hands off nothing, since it may hold deleted data. Blocks whose new disk is full
+    /// or unresponsive are kept for a later pass.
     async fn trim(&self, view: &View) -> Result<(), RepairError> {
-        if view.disks.get(&self.disk.id()).is_some_and(|known| known.record.state == DiskState::Away) {
+        if view.disks.get(&self.disk.id()).is_some_and(|info| info.record.state == DiskState::Away) {
             return Ok(());
         }
-        let (mut behind, skipped) = (None, Skipped::default());
+        let mut after = None;
+        let skipped = SkippedErrors::default();
         loop {
-            let blocks = self.disk.disk().blocks(behind, ASKED_MAX);
-            let Some(last) = blocks.last() else { return skipped.end() };
-            behind = Some(*last);
-            let mut asked: BTreeMap<DiskId, Vec<BlockId>> = BTreeMap::new();
-            let mut foreign = Vec::new();
+            let blocks = self.disk.disk().blocks(after, TRIM_BATCH_MAX);
+            let Some(last) = blocks.last() else { return skipped.into_result() };
+            after = Some(*last);
+            let mut blocks_by_holder: BTreeMap<DiskId, Vec<BlockId>> = BTreeMap::new();
+            let mut misplaced = Vec::new();
             for block in self.drop_recoded(view, blocks).await? {
-                let holders = self.others_to_have(view, block);
+                let holders = self.handoff_targets(view, block);
                 if !holders.is_empty() {
-                    foreign.push(block);
+                    misplaced.push(block);
                 }
-                holders.into_iter().for_each(|holder| asked.entry(holder).or_default().push(block));
+                holders
+                    .into_iter()
+                    .for_each(|holder| blocks_by_holder.entry(holder).or_default().push(block));
             }
-            for (holder, blocks) in asked {
-                let lacking = match self.hand_over(holder, &blocks).await {
-                    Ok(lacking) => lacking,
+            for (holder, blocks) in blocks_by_holder {
+                let not_copied = match self.hand_over(holder, &blocks).await {
+                    Ok(not_copied) => not_copied,
                     Err(source) => {
-                        skipped.pass_over(Err(RepairError::Silent { disk: holder, source }))?;
+                        skipped.tolerate(Err(RepairError::Listing { disk: holder, source }))?;
                         blocks.into_iter().collect()
                     }
                 };
-                foreign.retain(|block| !lacking.contains(block));
+                misplaced.retain(|block| !not_copied.contains(block));
             }
-            self.disk.remove(foreign).await.map_err(RepairError::Write)?;
+            self.disk.remove(misplaced).await.map_err(RepairError::Write)?;
         }
     }
 
-    /// Copies to another disk what it lacks of these blocks; returns what it still lacks.
+    /// Copies the blocks that `holder` lacks to it. Returns those that could not be copied.
     async fn hand_over(&self, holder: DiskId, blocks: &[BlockId]) -> Result<BTreeSet<BlockId>, DiskError> {
         let disks = self.blocks.disks();
-        let found = disks.find(holder, blocks).await?;
-        let missing = blocks.iter().zip(found).filter(|(_, is_there)| !is_there);
-        let mut lacking: BTreeSet<_> = missing.map(|(block, _)| *block).collect();
-        for block in lacking.clone() {
-            // What is damaged here is made of what others have.
+        let presence = disks.find(holder, blocks).await?;
+        let missing = blocks.iter().zip(presence).filter(|(_, is_present)| !is_present);
+        let mut not_copied: BTreeSet<_> = missing.map(|(block, _)| *block).collect();
+        for block in not_copied.clone() {
+            // A block that is damaged here is reconstructed from other disks instead.
             let Ok(data) = disks.read(self.disk.id(), block, 0..usize::MAX).await else { continue };
-            self.pace.take(data.len()).await;
+            self.throttle.take(data.len()).await;
             match disks.write(holder, block, data, true).await {
                 Ok(()) | Err(DiskError::Deleted) => {
-                    lacking.remove(&block);
+                    not_copied.remove(&block);
                 }
                 Err(error @ (DiskError::NoSpace | DiskError::Failed(_))) => {
                     tracing::info!(disk = %holder, %error, "could not move blocks to their new disk; retrying");
@@ -352,21 +370,22 @@ impl Repair {
                 Err(error) => return Err(error),
             }
         }
-        Ok(lacking)
+        Ok(not_copied)
     }
 
-    /// The disks that are to have a shard which this one has, if it is not to have it. None as long as anybody is filling or
-    /// silent.
-    fn others_to_have(&self, view: &View, block: BlockId) -> Vec<DiskId> {
-        let Some(shard) = ShardId::of(block) else { return Vec::new() };
+    /// Returns the disks assigned a shard that this disk should not have. Empty while the group is
+    /// backfilling or one of them is unresponsive.
+    fn handoff_targets(&self, view: &View, block: BlockId) -> Vec<DiskId> {
+        let Some(shard) = ShardId::from_block_id(block) else { return Vec::new() };
         let group = &view.map.groups()[shard.group()];
-        let slots = group.iter().enumerate().filter_map(|(place, slot)| Some((place, slot.as_ref()?)));
-        let holders = slots.filter(|(place, _)| shard.code.shard_of(*place) == Some(shard.shard));
+        let slots =
+            group.iter().enumerate().filter_map(|(slot_index, slot)| Some((slot_index, slot.as_ref()?)));
+        let holders = slots.filter(|(slot_index, _)| shard.code.shard_of(*slot_index) == Some(shard.shard));
         let holders: Vec<_> = holders.map(|(_, slot)| slot.disk).collect();
         let is_own = holders.contains(&self.disk.id());
         let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-        let is_told = holders.iter().all(|disk| !self.blocks.disks().is_silent(*disk));
-        if is_settled && is_told && !is_own { holders } else { Vec::new() }
+        let are_responsive = holders.iter().all(|disk| !self.blocks.disks().is_unresponsive(*disk));
+        if is_settled && are_responsive && !is_own { holders } else { Vec::new() }
     }
 }
 

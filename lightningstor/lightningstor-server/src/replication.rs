@@ -1,12 +1,13 @@
 //! Asynchronous replication of a bucket's current objects to another S3 service.
 //!
-//! The commit that changes an object also puts its key into a queue (a transactional outbox), so no crash loses a change. A worker
-//! makes the target equal to the object as it is by then, and removes the entry unless it was written again meanwhile.
+//! The commit that changes an object also puts its key into a queue (a transactional outbox), so no crash
+//! loses a change. A worker makes the target equal to the object as it is by then, and removes the entry
+//! unless it was written again meanwhile.
 //!
 //! # Invariants
 //! - The queue has at most one entry per object key.
-//! - Only a queued key is deleted at the target. The two sides are never compared, so restoring an old backup here leaves newer objects
-//!   there alone.
+//! - Only a queued key is deleted at the target. The two sides are never compared, so restoring an old backup
+//!   here leaves newer objects there alone.
 
 mod queue;
 mod source;
@@ -26,21 +27,21 @@ pub(crate) use self::{
 use crate::{
     catalog::Bucket,
     clock,
-    commits::{Change, Refused},
-    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
+    commits::{Change, CommitError},
+    metadata::{ServiceStore, encode_replacement, keys, records::BucketRecord},
     objects::{ObjectError, Objects},
 };
 
 /// Replicated buckets in a cloud. Each has a worker that polls its queue.
 pub(crate) const REPLICATIONS_MAX: usize = 100;
 
-/// A bucket's replication. It is in force while the bucket's record names it.
+/// A bucket's replication state. It is active while the bucket's record references it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicationRecord {
     id: Uuid,
     bucket: String,
     pub(crate) target: Target,
-    /// The last key that the initial copy has queued; `None`: it has queued all.
+    /// The last key that the initial copy has queued, or `None` once all are queued.
     pub(crate) scan_after: Option<String>,
     /// No change older than this is pending. A queue entry has only the time of its key's latest change.
     behind_since_unix_ms: Option<u64>,
@@ -53,13 +54,13 @@ impl Entity for ReplicationRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Why something was not replicated.
+/// An error while replicating.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplicationError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Commit(#[from] Refused),
+    Commit(#[from] CommitError),
     #[error(transparent)]
     Source(#[from] ObjectError),
     #[error("objects encrypted with a customer-provided key (SSE-C) cannot be replicated")]
@@ -80,36 +81,40 @@ pub(crate) async fn load(
     store: &ServiceStore,
     id: Uuid,
 ) -> Result<Option<(Version, ReplicationRecord)>, StoreError> {
-    let found = store.get(&keys::replication(id), Version::ABSENT).await?;
-    found.map(|found| Ok((found.version, found.decode()?))).transpose()
+    let entry = store.get(&keys::replication(id), Version::ABSENT).await?;
+    entry.map(|entry| Ok((entry.version, entry.decode()?))).transpose()
 }
 
 pub(crate) async fn list(store: &ServiceStore) -> Result<Vec<ReplicationRecord>, StoreError> {
-    let (mut all, mut token) = (Vec::new(), None);
+    let mut records = Vec::new();
+    let mut token = None;
     loop {
         let page = store.scan(keys::REPLICATIONS, 0, token.as_ref()).await?;
-        for found in &page.records {
-            all.push(found.decode()?);
+        for entry in &page.records {
+            records.push(entry.decode()?);
         }
         token = page.next;
         if token.is_none() {
-            return Ok(all);
+            return Ok(records);
         }
     }
 }
 
-/// Starts replicating a bucket from its first object. Pending deletions are kept if the destination stays the same.
+/// Starts replicating a bucket from its first object. Pending deletions are kept if the destination stays the
+/// same.
 pub(crate) async fn start(objects: &Objects, bucket: &Bucket, target: Target) -> Result<(), ObjectError> {
-    let (store, bucket) = (&objects.store, objects.again(bucket).await?);
-    let before = match bucket.record.replication {
+    let store = &objects.store;
+    let bucket = objects.reload_bucket(bucket).await?;
+    let previous = match bucket.record.replication {
         Some(id) => load(store, id).await?,
         None => None,
     };
-    let before =
-        before.map(|(_, record)| record).filter(|record| record.target.destination() == target.destination());
-    let id = before.as_ref().map_or_else(Uuid::now_v7, |record| record.id);
+    let previous = previous
+        .map(|(_, record)| record)
+        .filter(|record| record.target.destination() == target.destination());
+    let id = previous.as_ref().map_or_else(Uuid::now_v7, |record| record.id);
     let behind_since_unix_ms =
-        before.and_then(|record| record.behind_since_unix_ms).or_else(|| Some(clock::unix_ms()));
+        previous.and_then(|record| record.behind_since_unix_ms).or_else(|| Some(clock::unix_ms()));
     let record = ReplicationRecord {
         id,
         bucket: bucket.name.clone(),
@@ -120,7 +125,8 @@ pub(crate) async fn start(objects: &Objects, bucket: &Bucket, target: Target) ->
     };
     let key = keys::bucket(&bucket.name);
     let value =
-        replacing(store, &key, &BucketRecord { replication: Some(id), ..(*bucket.record).clone() }).await?;
+        encode_replacement(store, &key, &BucketRecord { replication: Some(id), ..(*bucket.record).clone() })
+            .await?;
     let change = Change {
         compares: vec![Compare { key: key.clone(), version: bucket.version }],
         writes: vec![

@@ -1,9 +1,10 @@
-//! S3 over HTTP. Who signed a request is found out first, and what they signed is all that the rest ever sees.
+//! The S3 HTTP service. Requests are authenticated first, so later layers see only signed content.
 //!
-//! The codec behind it ([`codec`]) reads requests and writes answers. It is told nothing of signatures: what belongs to them is
-//! taken away here, and the payload that it reads is checked while it passes ([`payload`]).
+//! The [`codec`] parses requests and writes responses. It never sees signatures: this module strips them, and
+//! the payload is verified as it streams ([`payload`]).
 //!
-//! A future is as large as its largest branch, and is moved with each request. So branches that few requests take are boxed.
+//! A future is as large as its largest branch and is moved for each request, so rarely taken branches are
+//! boxed.
 
 mod access;
 mod access_log;
@@ -39,31 +40,31 @@ use tonic::body::Body;
 pub(crate) use self::metering::Metered;
 use self::{
     access::{Access, NoSignatures},
-    codec::{Codec, Document, Sent},
+    codec::{Codec, Document, RequestDocument},
     form::Form,
     hosts::Domains,
     identity::{Identity, Signature},
     keep_alive::KeepAlive,
-    metering::Named,
+    metering::MeteredAccess,
     payload::{Outcome, Payload},
 };
 use crate::{
     catalog::{AccessKey, Catalog},
     clock,
     config::S3Config,
-    cors::{self, Asked},
+    cors::{self, CorsRequest},
     objects::Objects,
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 /// No bucket can have this name.
 const HEALTH_PATH: &str = "/_health";
-/// What clients sign for until they know the region.
+/// The region that clients sign for until they learn the real one.
 const DEFAULT_REGION: &str = "us-east-1";
-/// Largest request of XML: a list of 1,000 keys to delete.
+/// The size limit of an XML request. The largest is a list of 1,000 keys to delete.
 const XML_BYTES_MAX: usize = 4 << 20;
 
-/// Answers S3's requests. Clones are of the same service.
+/// A cloneable handle to the S3 service.
 #[derive(Clone)]
 pub(crate) struct S3(Arc<Inner>);
 
@@ -71,14 +72,14 @@ struct Inner {
     catalog: Catalog,
     endpoint: Endpoint,
     domains: Domains,
-    /// As headers tell it.
+    /// The value of `x-amz-bucket-region`.
     region: Option<HeaderValue>,
     codec: S3Service,
 }
 
-/// What a client has asked for, whether the host or the path names the bucket.
+/// The request URI before a virtual-hosted bucket is moved into the path.
 #[derive(Debug, Clone)]
-struct Address(Uri);
+struct OriginalUri(Uri);
 
 impl fmt::Debug for S3 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,7 +95,7 @@ impl S3 {
         limits.xml_max_body_size = XML_BYTES_MAX;
         let access = Access(objects.clone());
         let mut codec = S3ServiceBuilder::new(Codec::new(objects, access.clone(), region.clone()));
-        codec.set_access(Named(access));
+        codec.set_access(MeteredAccess(access));
         codec.set_auth(NoSignatures);
         codec.set_config(Arc::new(StaticConfigProvider::new(Arc::new(limits))));
         Self(Arc::new(Inner {
@@ -112,35 +113,36 @@ impl S3 {
             && !self.0.domains.is_virtual_hosted(request.headers())
     }
 
-    /// Whether a request is `GetBucketLocation` or `ListBuckets`, which clients send before they know the region.
+    /// Whether a request is `GetBucketLocation` or `ListBuckets`, which clients send before they know the
+    /// region.
     fn is_region_independent(&self, request: &Parts) -> bool {
-        let (path, bucket) =
-            (request.uri.path().trim_matches('/'), self.0.domains.bucket_of(&request.uri, &request.headers));
+        let path = request.uri.path().trim_matches('/');
+        let bucket = self.0.domains.bucket_of(&request.uri, &request.headers);
         let is_location = matches!(request.uri.query(), Some("location" | "location="))
             && (path.is_empty() || path == bucket);
         request.method == Method::GET && (is_location || bucket.is_empty())
     }
 
-    async fn answer(&self, mut request: Request<Body>) -> Response<s3s::Body> {
+    async fn handle(&self, mut request: Request<Body>) -> Response<s3s::Body> {
         let request_id = hex(&rand::random::<[u8; 8]>()).to_ascii_uppercase();
         let keep_alive = KeepAlive::track(&mut request);
-        let page = Asked::of(request.method(), request.headers())
-            .map(|asked| (asked, self.0.domains.bucket_of(request.uri(), request.headers())));
-        let (told, answered) = match self.told_to_page(page) {
-            Ok((told, true)) => (told, Ok(Response::default())),
-            Ok((told, false)) => (told, self.carry_out(request).await),
+        let cors_target = CorsRequest::from_http(request.method(), request.headers())
+            .map(|cors_request| (cors_request, self.0.domains.bucket_of(request.uri(), request.headers())));
+        let (cors_headers, result) = match self.check_cors(cors_target) {
+            Ok((cors_headers, true)) => (cors_headers, Ok(Response::default())),
+            Ok((cors_headers, false)) => (cors_headers, self.dispatch(request).await),
             Err(error) => (HeaderMap::new(), Err(error)),
         };
-        // An error of a code and a message can always be written.
-        let mut response = answered.unwrap_or_else(|error| error.to_http_response().unwrap_or_default());
+        // Serializing an error's code and message cannot fail.
+        let mut response = result.unwrap_or_else(|error| error.to_http_response().unwrap_or_default());
         failure::add_request_id(&mut response, &request_id);
         // Caches must not reuse a response without CORS headers for a request that needs them.
         response.headers_mut().insert(VARY, HeaderValue::from_static("Origin"));
-        response.headers_mut().extend(told);
+        response.headers_mut().extend(cors_headers);
         if let Ok(id) = HeaderValue::try_from(request_id) {
             response.headers_mut().insert(REQUEST_ID, id);
         }
-        // Clients that were told no region or another one ask for something, and find the right one beside the refusal.
+        // Clients with a missing or wrong region learn the right one from the error response.
         if let Some(region) = self.0.region.clone().filter(|_| response.status().is_client_error()) {
             response.headers_mut().insert("x-amz-bucket-region", region);
         }
@@ -150,17 +152,21 @@ impl S3 {
         response
     }
 
-    /// What a browser is told for a page of another site that uses a bucket, and whether that is all that it has asked for.
-    fn told_to_page(&self, page: Option<(Asked, String)>) -> Result<(HeaderMap, bool), S3Error> {
-        let Some((asked, name)) = page else { return Ok((HeaderMap::new(), false)) };
-        let told =
-            self.0.catalog.known_bucket(&name).and_then(|bucket| cors::answer(&bucket.record.cors, &asked));
-        match told {
-            Some(told) => Ok((told, asked.is_preflight)),
-            None if asked.is_preflight => {
+    /// Returns the CORS response headers, and whether the request is a preflight that needs no further
+    /// handling.
+    fn check_cors(&self, cors_target: Option<(CorsRequest, String)>) -> Result<(HeaderMap, bool), S3Error> {
+        let Some((cors_request, name)) = cors_target else { return Ok((HeaderMap::new(), false)) };
+        let cors_headers = self
+            .0
+            .catalog
+            .cached_bucket(&name)
+            .and_then(|bucket| cors::response_headers(&bucket.record.cors, &cors_request));
+        match cors_headers {
+            Some(cors_headers) => Ok((cors_headers, cors_request.is_preflight)),
+            None if cors_request.is_preflight => {
                 let code = S3ErrorCode::Custom("AccessForbidden".into());
-                let words = "CORSResponse: This CORS request is not allowed.";
-                let mut error = S3Error::with_message(code, words);
+                let message = "CORSResponse: This CORS request is not allowed.";
+                let mut error = S3Error::with_message(code, message);
                 error.set_status_code(StatusCode::FORBIDDEN);
                 Err(error)
             }
@@ -168,94 +174,93 @@ impl S3 {
         }
     }
 
-    async fn carry_out(&self, mut request: Request<Body>) -> Result<Response<s3s::Body>, S3Error> {
-        // Who asks for a page of another site was answered already.
+    async fn dispatch(&self, mut request: Request<Body>) -> Result<Response<s3s::Body>, S3Error> {
+        // Valid preflight requests have already been handled.
         if request.method() == Method::OPTIONS {
-            let words = "Insufficient information. Origin request header needed.";
-            let mut refused = S3Error::with_message(S3ErrorCode::Custom("BadRequest".into()), words);
-            refused.set_status_code(StatusCode::BAD_REQUEST);
-            return Err(refused);
+            let message = "Insufficient information. Origin request header needed.";
+            let mut error = S3Error::with_message(S3ErrorCode::Custom("BadRequest".into()), message);
+            error.set_status_code(StatusCode::BAD_REQUEST);
+            return Err(error);
         }
-        name_host(&mut request);
+        set_host_header(&mut request);
         let (mut parts, body) = request.into_parts();
-        let (payload, identity) = self.introduce(&parts).await?;
+        let (payload, identity) = self.authenticate_request(&parts).await?;
         if form::is_form(&parts) {
-            return Box::pin(self.carry_out_form(parts, payload, body)).await;
+            return Box::pin(self.dispatch_form(parts, payload, body)).await;
         }
-        // Only the answer to a completed upload tells it.
+        // Only the response to `CompleteMultipartUpload` needs the URI.
         if parts.method == Method::POST {
-            parts.extensions.insert(Address(parts.uri.clone()));
+            parts.extensions.insert(OriginalUri(parts.uri.clone()));
         }
         self.0.domains.resolve(&mut parts)?;
         names::check(parts.uri.path())?;
         normalize::strip(&mut parts, payload.bytes())?;
         parts.extensions.insert(identity);
-        let (payload, outcome) = payload.of(body).map_err(failure::of_body)?;
-        self.ask_codec(Request::from_parts(parts, payload), outcome).await
+        let (payload, outcome) = payload.wrap_body(body).map_err(failure::from_body_error)?;
+        self.call_codec(Request::from_parts(parts, payload), outcome).await
     }
 
-    /// A form is signed in its fields. Then it is an upload like others.
-    async fn carry_out_form(
+    /// Authenticates a POST form by its fields, then handles it as an ordinary upload.
+    async fn dispatch_form(
         &self,
         parts: Parts,
         payload: Payload,
         body: Body,
     ) -> Result<Response<s3s::Body>, S3Error> {
-        let (sent, outcome) = payload.of(body).map_err(failure::of_body)?;
+        let (verified_body, outcome) = payload.wrap_body(body).map_err(failure::from_body_error)?;
         let bucket = self.0.domains.bucket_of(&parts.uri, &parts.headers);
-        let opened = Form::open(&parts, bucket, sent).await;
-        let form = opened.map_err(|error| outcome.failure().unwrap_or(error))?;
-        let (allowed, identity) = self.introduce_form(&parts, &form).await?;
-        let (mut upload, reply) = form.into_upload(parts, allowed)?;
+        let form_result = Form::open(&parts, bucket, verified_body).await;
+        let form = form_result.map_err(|error| outcome.failure().unwrap_or(error))?;
+        let (size_range, identity) = self.authenticate_form_upload(&parts, &form).await?;
+        let (mut upload, reply) = form.into_upload(parts, size_range)?;
         upload.extensions_mut().insert(identity);
-        reply.answer(self.ask_codec(upload, outcome).await?)
+        reply.into_response(self.call_codec(upload, outcome).await?)
     }
 
-    async fn ask_codec(
+    async fn call_codec(
         &self,
         mut request: Request<s3s::Body>,
         outcome: Outcome,
     ) -> Result<Response<s3s::Body>, S3Error> {
         request.extensions_mut().insert(outcome.clone());
         opaque_headers::hide(&mut request);
-        let sent = Sent::of(&mut request, &outcome)?;
-        let answered = self.0.codec.call(request).await;
-        // What the codec makes of a payload that broke off is not what was wrong with it.
-        if let Some(error) = outcome.failure().or_else(|| sent?.failure()) {
+        let sent_document = RequestDocument::intercept(&mut request, &outcome)?;
+        let result = self.0.codec.call(request).await;
+        // If the payload was aborted, report the real cause instead of the codec's error.
+        if let Some(error) = outcome.failure().or_else(|| sent_document?.failure()) {
             return Err(error);
         }
-        let answered =
-            answered.map_err(|error| S3Error::with_source(S3ErrorCode::InternalError, error.into()));
-        answered.map(with_own_status)
+        let result = result.map_err(|error| S3Error::with_source(S3ErrorCode::InternalError, error.into()));
+        result.map(fix_response)
     }
 
-    /// Authenticates a request, and tells how its payload is protected.
-    async fn introduce(&self, request: &Parts) -> Result<(Payload, Identity), S3Error> {
+    /// Authenticates a request. Returns the payload verifier and the caller's identity.
+    async fn authenticate_request(&self, request: &Parts) -> Result<(Payload, Identity), S3Error> {
         let headers: Vec<_> =
             request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let uri = &request.uri;
-        let signed = lightningstor_sigv4::Request {
+        let sigv4_request = lightningstor_sigv4::Request {
             method: request.method.as_str(),
             path: uri.path(),
             query: uri.query().unwrap_or_default(),
             headers: &headers,
         };
         let now = OffsetDateTime::now_utc();
-        let caller = match authenticate(&signed, &self.0.endpoint, now) {
+        let caller = match authenticate(&sigv4_request, &self.0.endpoint, now) {
             Err(error) if self.is_region_independent(request) => {
-                authenticate(&signed, &Endpoint::s3(DEFAULT_REGION), now).or(Err(error))
+                authenticate(&sigv4_request, &Endpoint::s3(DEFAULT_REGION), now).or(Err(error))
             }
             caller => caller,
         };
-        let claim = match caller.map_err(failure::of_signature)? {
+        let claim = match caller.map_err(failure::from_auth_error)? {
             Caller::Signed(claim) => claim,
             Caller::Anonymous(payload, body) => {
                 return Ok((Payload::new(payload, body), Identity::default()));
             }
         };
-        let key = self.key(claim.access_key(), claim.session_token()).await?;
-        let body = claim.verify(&key.signing_key(claim.scope())).map_err(failure::of_signature)?;
-        let declared = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
+        let key = self.find_access_key(claim.access_key(), claim.session_token()).await?;
+        let body = claim.verify(&key.signing_key(claim.scope())).map_err(failure::from_auth_error)?;
+        let payload_hash = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
@@ -263,14 +268,14 @@ impl S3 {
             scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: claim.auth_type(),
-            at: claim.signed_at(),
-            payload: declared.unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
+            signed_at: claim.signed_at(),
+            payload: payload_hash.unwrap_or("UNSIGNED-PAYLOAD").to_owned(),
         };
         Ok((Payload::new(claim.payload().clone(), body), signature.into()))
     }
 
-    /// Authenticates a form, and tells how many bytes its file may have.
-    async fn introduce_form(
+    /// Authenticates a POST form. Returns the allowed file sizes and the caller's identity.
+    async fn authenticate_form_upload(
         &self,
         request: &Parts,
         form: &Form,
@@ -278,15 +283,17 @@ impl S3 {
         let headers: Vec<_> =
             request.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         let path = request.uri.path();
-        let sent = lightningstor_sigv4::Request { method: "POST", path, query: "", headers: &headers };
+        let sigv4_request =
+            lightningstor_sigv4::Request { method: "POST", path, query: "", headers: &headers };
         let fields = form.fields();
-        let signed = lightningstor_sigv4::Form { bucket: form.bucket(), fields: &fields };
-        let claim = authenticate_form(&sent, signed, &self.0.endpoint, OffsetDateTime::now_utc());
-        let Some(claim) = claim.map_err(failure::of_signature)? else {
+        let sigv4_form = lightningstor_sigv4::Form { bucket: form.bucket(), fields: &fields };
+        let claim =
+            authenticate_form(&sigv4_request, sigv4_form, &self.0.endpoint, OffsetDateTime::now_utc());
+        let Some(claim) = claim.map_err(failure::from_auth_error)? else {
             return Ok((0..=u64::MAX, Identity::default()));
         };
-        let key = self.key(claim.access_key(), claim.session_token()).await?;
-        let allowed = claim.verify(&key.signing_key(claim.scope())).map_err(failure::of_signature)?;
+        let key = self.find_access_key(claim.access_key(), claim.session_token()).await?;
+        let size_range = claim.verify(&key.signing_key(claim.scope())).map_err(failure::from_auth_error)?;
         let signature = Signature {
             owner: Arc::clone(&key.owner),
             is_read_only: key.is_read_only,
@@ -294,14 +301,18 @@ impl S3 {
             scope: key.scope.clone(),
             access_key: claim.access_key().to_owned(),
             auth_type: AuthType::Form,
-            at: claim.signed_at(),
+            signed_at: claim.signed_at(),
             payload: "UNSIGNED-PAYLOAD".to_owned(),
         };
-        Ok((allowed, signature.into()))
+        Ok((size_range, signature.into()))
     }
 
-    /// The access key that a request names.
-    async fn key(&self, id: &str, session_token: Option<&str>) -> Result<Arc<AccessKey>, S3Error> {
+    /// Looks up an access key or session, and rejects expired ones.
+    async fn find_access_key(
+        &self,
+        id: &str,
+        session_token: Option<&str>,
+    ) -> Result<Arc<AccessKey>, S3Error> {
         if let Some(token) = session_token {
             let key = self.0.catalog.open_session(id, token).ok_or(S3ErrorCode::InvalidToken)?;
             if key.scope.as_ref().is_none_or(|scope| scope.is_expired(clock::unix_ms())) {
@@ -309,8 +320,8 @@ impl S3 {
             }
             return Ok(Arc::new(key));
         }
-        let known = self.0.catalog.access_key(id).await.map_err(failure::of_key)?;
-        let key = known.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))?;
+        let key = self.0.catalog.access_key(id).await.map_err(failure::from_key_error)?;
+        let key = key.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidAccessKeyId))?;
         if key.scope.as_ref().is_some_and(|scope| scope.is_expired(clock::unix_ms())) {
             return Err(S3Error::with_message(S3ErrorCode::InvalidAccessKeyId, "the access key has expired"));
         }
@@ -318,21 +329,21 @@ impl S3 {
     }
 }
 
-/// What the codec does not do: a part is one also where only its head is told, what has not changed is not described, and some
-/// documents are written otherwise.
-fn with_own_status(mut answer: Response<s3s::Body>) -> Response<s3s::Body> {
-    if answer.status() == StatusCode::OK && answer.headers().contains_key(CONTENT_RANGE) {
-        *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+/// Corrects the codec's response: a ranged `HEAD` gets 206, a 304 has no body, and some XML documents are
+/// replaced.
+fn fix_response(mut response: Response<s3s::Body>) -> Response<s3s::Body> {
+    if response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
-    if answer.status() == StatusCode::NOT_MODIFIED {
-        *answer.body_mut() = s3s::Body::empty();
+    if response.status() == StatusCode::NOT_MODIFIED {
+        *response.body_mut() = s3s::Body::empty();
     }
-    Document::take_place(&mut answer);
-    answer
+    Document::replace_body(&mut response);
+    response
 }
 
-/// HTTP/2 names the host elsewhere, but it is signed as a header.
-fn name_host(request: &mut Request<Body>) {
+/// HTTP/2 sends the host as `:authority`, but the signature covers a `Host` header.
+fn set_host_header(request: &mut Request<Body>) {
     let authority = request.uri().authority().and_then(|host| HeaderValue::from_str(host.as_str()).ok());
     if let Some(host) = authority.filter(|_| !request.headers().contains_key(HOST)) {
         request.headers_mut().insert(HOST, host);

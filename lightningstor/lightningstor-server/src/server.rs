@@ -1,4 +1,4 @@
-//! The server process: what is opened, what is started, and in which order.
+//! Server startup: opens the port, disks and metadata store, and starts the background tasks.
 
 use std::{io::ErrorKind, path::PathBuf, sync::Arc, time::Duration};
 
@@ -15,11 +15,11 @@ use lightningstor_proto::{
 };
 use metadata_store::{ConfigIssue, StoreGuard};
 use photon_projects::Projects;
-use photon_registry::{About, RegistryConfig};
+use photon_registry::{RegistryConfig, ServiceInfo};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, SealingKeys, Service, StartError, Started, Tls,
     TlsVersion,
-    config::{check_address, check_folder},
+    config::{check_address, check_writable_dir},
     errors::chain,
     feature_level::PROJECT_ISOLATION,
 };
@@ -34,17 +34,17 @@ use crate::{
     blocks::Blocks,
     budgets::{Budgets, Defaults},
     catalog::Catalog,
-    cluster::{Cluster, Joining, OwnPlace, PlacementController},
+    cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController},
     commits::Commits,
     config::{Config, DisksConfig, LifecycleConfig, S3Config},
-    data::Data,
+    data::DataStore,
     disks::{Disks, LocalDisk, Peers, PeersApi},
     doctor::Doctor,
     hashing::Hashing,
     health,
     lifecycle::Runner,
     metadata::{NAMESPACE, ServiceStore, backends},
-    metrics::{DiskFigures, Requests, SweepMetrics},
+    metrics::{DiskCollector, RequestMetrics, SweepMetrics},
     objects::Objects,
     quota_usage::QuotaUsage,
     repair::{Repair, scrub},
@@ -62,49 +62,57 @@ pub struct LightningStor;
 
 impl Service for LightningStor {
     const NAME: &'static str = "lightningstor";
-    /// The codec logs every request that is refused as an error.
+    /// `s3s` logs every rejected request as an error.
     const LOG_UNLESS_TOLD: &'static str = "s3s=off,";
     type Config = Config;
 
     fn validate(config: &Config) -> Result<(), ConfigError> {
         config.check()?;
-        config.metadata.validate().map_err(of_metadata)
+        config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         check_address("s3.listen", config.s3.listen)?;
         let key = if config.disks.folders.is_empty() { "data_dir" } else { "disks.folders" };
-        config.folders().iter().try_for_each(|folder| check_folder(key, folder))?;
+        config.disk_dirs().iter().try_for_each(|dir| check_writable_dir(key, dir))?;
         SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
-        if let Some(folder) = &config.metadata.data_dir {
-            check_folder("metadata.data_dir", folder)?;
+        if let Some(dir) = &config.metadata.data_dir {
+            check_writable_dir("metadata.data_dir", dir)?;
         }
-        config.metadata.examine().map_err(of_metadata)?;
+        config.metadata.examine().map_err(metadata_config_error)?;
         Ok(Vec::new())
     }
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let sealing = SealingKeys::read(SEALING_KEYS, &config.sealing_keys_file)?;
         let (port, endpoint) = open_port(&config.s3, &context).await?;
-        let (own, unopened) = open_disks(&config).await?;
+        let (local_disks, open_errors) = open_disks(&config).await?;
         let store = ServiceStore::default();
-        let commits = start_commits(&store, &own, &context);
+        let commits = start_commits(&store, &local_disks, &context);
         let cluster = Cluster::new(store.clone());
         context.tasks.spawn_critical("cluster", cluster.clone().run(context.tasks.shutdown()));
-        let disks = Disks::new(own.clone(), cluster.clone(), Peers::new(context.tls.as_deref()));
+        let disks = Disks::new(local_disks.clone(), cluster.clone(), Peers::new(context.tls.as_deref()));
         let blocks = Blocks::new(disks, config.disks.redundancy.into());
-        let (place, reached) = (own_place(&config.registry, &context), Arc::new(Notify::new()));
-        let is_acting = look_after(&config.disks, &blocks, &place, &reached, (&store, &commits), &context);
+        let location = own_location(&config.registry, &context);
+        let peer_reached = Arc::new(Notify::new());
+        let is_acting = start_disk_maintenance(
+            &config.disks,
+            &blocks,
+            &location,
+            &peer_reached,
+            (&store, &commits),
+            &context,
+        );
         let projects = Projects::follow(&config.metadata, &context);
-        let joining = Joining {
+        let joining = DiskRegistrar {
             store: store.clone(),
             cluster,
-            disks: own.clone(),
-            unopened,
-            place,
-            reached: Arc::clone(&reached),
+            disks: local_disks.clone(),
+            open_errors,
+            location,
+            leader_contact: Arc::clone(&peer_reached),
         };
-        let guard = store_guard(&config, &own);
+        let guard = store_guard(&config, &local_disks);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
         join_cluster(joining, &context);
         let gate = context.feature_gate(PROJECT_ISOLATION);
@@ -113,7 +121,7 @@ impl Service for LightningStor {
             store: store.clone(),
             catalog: Catalog::new(store.clone(), sealing),
             quota_usage: QuotaUsage::new(store.clone(), commits.clone()),
-            data: Data::new(blocks.clone(), commits.clone(), Hashing::start()?),
+            data: DataStore::new(blocks.clone(), commits.clone(), Hashing::start()?),
             commits,
         };
         Arc::clone(&objects.budgets).start_activation(&context);
@@ -121,7 +129,11 @@ impl Service for LightningStor {
         let expiry = access_keys::expire(objects.clone(), is_acting.clone(), context.tasks.shutdown());
         context.tasks.spawn_critical("key expiry", expiry);
         start_lifecycle(&config.lifecycle, objects.clone(), is_acting, &context);
-        photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
+        photon_registry::announce(
+            &config.registry,
+            ServiceInfo::control_api(Self::NAME, &context),
+            &context,
+        )?;
         let api = Api::new(objects.clone(), projects.clone(), endpoint, &config.s3);
         let buckets = BucketsApi {
             objects: objects.clone(),
@@ -130,22 +142,28 @@ impl Service for LightningStor {
         };
         let system = SystemApi::new(Arc::new(buckets), context.tasks.clone());
         let doctor = DoctorApi::new(Doctor::new(store, blocks.disks().clone()), objects.clone());
-        let peers = PeersApi { disks: own, reached };
-        let grpc =
-            grpc(Arc::new(api), system, DisksApi(blocks), doctor, peers, config.server.message_size_max());
-        let s3 = s3(objects, &config.s3, &context);
+        let peers = PeersApi { disks: local_disks, leader_contact: peer_reached };
+        let grpc = grpc_server(
+            Arc::new(api),
+            system,
+            DisksApi(blocks),
+            doctor,
+            peers,
+            config.server.message_size_max(),
+        );
+        let s3 = s3_server(objects, &config.s3, &context);
         Ok(Started::new(grpc).open(port, s3).tokens(Arc::new(projects)))
     }
 }
 
-fn of_metadata(issue: ConfigIssue) -> ConfigError {
+fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
     ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
-/// Opens the port of S3; returns also the URL under which clients find it.
+/// Binds the S3 port. Also returns the endpoint URL for clients.
 async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, String), StartError> {
-    let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
-    let tls = config.tls.unwrap_or(usual);
+    let default_tls = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
+    let tls = config.tls.unwrap_or(default_tls);
     let port = OpenPort::bind("s3.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
     let port = port.with_tls_at("s3.tls_listen", config.tls_listen, context).await?;
     let endpoint = match port.tls_address() {
@@ -155,22 +173,23 @@ async fn open_port(config: &S3Config, context: &Context) -> Result<(OpenPort, St
     Ok((port, endpoint))
 }
 
-/// Opens the disks of this process; returns also why some of them cannot be opened. If none can, the process does not start.
+/// Opens the local disks. Also returns an error message for each disk that failed to open. Startup fails if
+/// none opens.
 async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), StartError> {
-    let open =
-        |folder: PathBuf| spawn_blocking(move || Disk::open(&folder.join("extents"), &Options::default()));
-    let (mut own, mut failed) = (Vec::new(), Vec::new());
-    for opened in try_join_all(config.folders().into_iter().map(open)).await? {
-        match opened {
-            Ok(disk) => own.push(LocalDisk::new(disk)),
-            Err(error @ DiskOpenError::Io { .. }) => failed.push(error),
+    let open = |dir: PathBuf| spawn_blocking(move || Disk::open(&dir.join("extents"), &Options::default()));
+    let mut local_disks = Vec::new();
+    let mut errors = Vec::new();
+    for result in try_join_all(config.disk_dirs().into_iter().map(open)).await? {
+        match result {
+            Ok(disk) => local_disks.push(LocalDisk::new(disk)),
+            Err(error @ DiskOpenError::Io { .. }) => errors.push(error),
             Err(error) => return Err(error.into()),
         }
     }
-    if let Some(error) = failed.pop_if(|_| own.is_empty()) {
+    if let Some(error) = errors.pop_if(|_| local_disks.is_empty()) {
         return Err(error.into());
     }
-    let told = |error: DiskOpenError| {
+    let describe = |error: DiskOpenError| {
         tracing::error!(error = %chain(&error), "a disk cannot be opened; the others are used");
         let is_read_only = matches!(&error, DiskOpenError::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem);
         let hint = if is_read_only {
@@ -180,7 +199,7 @@ async fn open_disks(config: &Config) -> Result<(Vec<LocalDisk>, Vec<String>), St
         };
         format!("{}{hint}", chain(&error))
     };
-    Ok((own, failed.into_iter().map(told).collect()))
+    Ok((local_disks, errors.into_iter().map(describe).collect()))
 }
 
 /// The guard keeps its state on the first disk, because `data_dir` is unused if disks are listed.
@@ -193,47 +212,49 @@ fn store_guard(config: &Config, disks: &[LocalDisk]) -> StoreGuard {
 }
 
 /// Starts the task that commits changes.
-fn start_commits(store: &ServiceStore, own: &[LocalDisk], context: &Context) -> Commits {
-    // A disk is used by one process alone, and there is always one.
-    let name = own.first().map(|disk| disk.id().to_string()).unwrap_or_default();
+fn start_commits(store: &ServiceStore, local_disks: &[LocalDisk], context: &Context) -> Commits {
+    // A disk ID identifies the process: each disk belongs to one process, and each process has at least one
+    // disk.
+    let name = local_disks.first().map(|disk| disk.id().to_string()).unwrap_or_default();
     let (commits, committer) = Commits::new(store.clone(), &name);
     context.metrics.register(|registry| committer.metrics.register(registry));
     context.tasks.spawn_critical("commits", committer.run(context.tasks.shutdown()));
     commits
 }
 
-/// Where the other processes reach this one.
-fn own_place(config: &RegistryConfig, context: &Context) -> OwnPlace {
+/// The address at which peers reach this process, and its zone.
+fn own_location(config: &RegistryConfig, context: &Context) -> NodeLocation {
     let address = if config.address.is_empty() {
-        About::control_api(LightningStor::NAME, context).address
+        ServiceInfo::control_api(LightningStor::NAME, context).address
     } else {
         config.address.clone()
     };
-    OwnPlace { address: address.into(), zone: config.zone.clone() }
+    NodeLocation { address: address.into(), zone: config.zone.clone() }
 }
 
-/// Starts the tasks that look after the disks; returns whether this process acts for all of them.
-fn look_after(
+/// Starts the placement, garbage collection, health, repair and scrub tasks. The returned channel reports
+/// whether this process runs the cluster-wide work.
+fn start_disk_maintenance(
     config: &DisksConfig,
     blocks: &Blocks,
-    place: &OwnPlace,
-    reached: &Arc<Notify>,
+    location: &NodeLocation,
+    peer_reached: &Arc<Notify>,
     (store, commits): (&ServiceStore, &Commits),
     context: &Context,
 ) -> watch::Receiver<bool> {
-    let (acting, is_acting) = watch::channel(false);
+    let (acting_tx, is_acting) = watch::channel(false);
     let controller = PlacementController {
         blocks: blocks.clone(),
-        own_address: Arc::clone(&place.address),
+        own_address: Arc::clone(&location.address),
         away_after: Duration::from_secs(config.away_after_s),
-        acting,
-        reached: Arc::clone(reached),
+        leadership: acting_tx,
+        leader_contact: Arc::clone(peer_reached),
     };
     context.tasks.spawn_critical("placement controller", controller.run(context.tasks.shutdown()));
     let metrics = SweepMetrics::default();
     context.metrics.register(|registry| {
         metrics.register(registry);
-        registry.register_collector(Box::new(DiskFigures(blocks.disks().clone())));
+        registry.register_collector(Box::new(DiskCollector(blocks.disks().clone())));
     });
     let sweeper = Sweeper {
         store: store.clone(),
@@ -248,20 +269,23 @@ fn look_after(
     let report =
         health::report(blocks.disks().clone(), context.health.condition("disks"), context.tasks.shutdown());
     context.tasks.spawn_critical("disk health", report);
-    let pace = Arc::new(Throttle::new(config.repair_bytes_per_s));
-    let every = Duration::from_secs(config.scrub_interval_s);
-    for disk in blocks.disks().own() {
-        let repair = Repair { disk: disk.clone(), blocks: blocks.clone(), pace: Arc::clone(&pace) };
+    let throttle = Arc::new(Throttle::new(config.repair_bytes_per_s));
+    let interval = Duration::from_secs(config.scrub_interval_s);
+    for disk in blocks.disks().local() {
+        let repair = Repair { disk: disk.clone(), blocks: blocks.clone(), throttle: Arc::clone(&throttle) };
         context.tasks.spawn_critical("repair", repair.run(context.tasks.shutdown()));
-        let pace = Throttle::new(config.scrub_bytes_per_s);
-        context.tasks.spawn_critical("scrub", scrub(disk.clone(), pace, every, context.tasks.shutdown()));
+        let throttle = Throttle::new(config.scrub_bytes_per_s);
+        context
+            .tasks
+            .spawn_critical("scrub", scrub(disk.clone(), throttle, interval, context.tasks.shutdown()));
     }
     is_acting
 }
 
 /// Adds the disks to the cluster once the metadata store is open.
-fn join_cluster(joining: Joining, context: &Context) {
-    let (shutdown, condition) = (context.tasks.shutdown(), context.health.condition("placement"));
+fn join_cluster(joining: DiskRegistrar, context: &Context) {
+    let shutdown = context.tasks.shutdown();
+    let condition = context.health.condition("placement");
     condition.not_ready("the disks have not joined the cluster yet");
     context.tasks.spawn_critical("join", async move {
         shutdown.run_until_cancelled(joining.store.opened()).await;
@@ -278,20 +302,21 @@ fn start_replication(objects: Objects, acting: watch::Receiver<bool>, context: &
     context.tasks.spawn_critical("replication", supervisor.run(acting, context.tasks.shutdown()));
 }
 
-/// Starts the task that carries out lifecycle rules.
+/// Starts the task that applies lifecycle rules.
 fn start_lifecycle(
     config: &LifecycleConfig,
     objects: Objects,
     acting: watch::Receiver<bool>,
     context: &Context,
 ) {
-    let (every, day) = (Duration::from_secs(config.interval_s), Duration::from_secs(config.day_s));
-    let rules = Runner { objects, every, day, acting };
-    context.tasks.spawn_critical("lifecycle", rules.run(context.tasks.shutdown()));
+    let interval = Duration::from_secs(config.interval_s);
+    let day = Duration::from_secs(config.day_s);
+    let runner = Runner { objects, interval, day, leadership: acting };
+    context.tasks.spawn_critical("lifecycle", runner.run(context.tasks.shutdown()));
 }
 
-/// The control API, and what the processes ask each other.
-fn grpc(
+/// Builds the gRPC server for the control API and the internal peer API.
+fn grpc_server(
     api: Arc<Api>,
     system: SystemApi,
     disks: DisksApi,
@@ -318,9 +343,9 @@ fn grpc(
         .internal(PeersServer::new(peers).max_decoding_message_size(Peers::MESSAGE_BYTES_MAX))
 }
 
-/// S3's API, with its requests counted.
-fn s3(objects: Objects, config: &S3Config, context: &Context) -> GrpcServer {
-    let requests = Requests::default();
+/// Builds the server for the S3 API, with request metrics.
+fn s3_server(objects: Objects, config: &S3Config, context: &Context) -> GrpcServer {
+    let requests = RequestMetrics::default();
     context.metrics.register(|registry| requests.register(registry));
     GrpcServer::new().lasting_http(Metered::new(
         S3::new(objects, config),

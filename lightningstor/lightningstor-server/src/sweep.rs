@@ -1,13 +1,16 @@
-//! Deletes data that nothing needs any more, and gives its room back. One process does it for all disks, once each of them answers.
+//! Garbage collection: deletes unreferenced data and reclaims its space. One process sweeps all disks, and
+//! only while all of them respond.
 //!
-//! A record among the dead is written again before its data goes: from then on an upload that has taken very long cannot claim
-//! the data. It goes after the data. So whatever ends the process in between, the next sweep finds the rest.
+//! A garbage record (under `dead/`) is rewritten before its data is deleted, so that a very slow upload can
+//! no longer claim the data. The record is deleted after the data. If the process dies in between, the next
+//! sweep finishes the work.
 //!
-//! The process that leaves data to the dead says by its own clock until when the data stays. So the earliest time of all processes
-//! counts: a clock that is ahead deletes nothing too soon.
+//! The process that writes a garbage record sets its due time by its own clock. The sweeper therefore uses
+//! the earliest clock of all processes, so that a fast clock cannot delete data early.
 //!
-//! Only a record is a reason to delete. One whose data a backup needs moves to `retained/` first; one whose data an absent disk may still have
-//! moves to `missed/`, and is swept again when all disks are back or removed.
+//! Data is only deleted if a record lists it. A record whose data a backup needs moves to `retained/` first.
+//! A record whose data may remain on an absent disk moves to `missed/`, and is swept again once all disks are
+//! back or removed.
 
 mod retention;
 mod shares;
@@ -24,32 +27,31 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::retention::Retention;
 use crate::{
-    commits::{Change, Commits, Refused},
+    commits::{Change, CommitError, Commits},
     data::GRACE_S,
     disks::{DiskError, Disks},
     metadata::{
         ServiceStore, keys,
-        records::{DeadRecord, DiskState},
+        records::{DiskState, GarbageRecord},
     },
     metrics::SweepMetrics,
 };
 
-/// Between two looks at the dead.
-const EVERY: Duration = Duration::from_secs(10);
-/// Extents of a disk that get their summary between two looks.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of extents per disk that are summarized in one round.
 const SUMMARIES_MAX: usize = 16;
-/// Records that are swept together.
+/// The maximum number of records in one batch.
 const RECORDS_MAX: usize = 200;
 
-/// Deletes dead data from all disks, and compacts those of this process.
+/// Deletes garbage from all disks, and compacts the local ones.
 #[derive(Debug)]
 pub(crate) struct Sweeper {
     pub(crate) store: ServiceStore,
     pub(crate) commits: Commits,
     pub(crate) disks: Disks,
-    /// Whether this process sweeps for all.
+    /// Whether this process is the one that sweeps the cluster.
     pub(crate) acting: watch::Receiver<bool>,
-    /// How long dead data stays.
+    /// How long garbage is kept before it is deleted.
     pub(crate) grace_s: u64,
     pub(crate) retention: Retention,
     pub(crate) metrics: SweepMetrics,
@@ -59,8 +61,8 @@ pub(crate) struct Sweeper {
 #[derive(Debug)]
 struct Targets {
     disks: Vec<DiskId>,
-    /// No disk is away or has failed.
-    is_all: bool,
+    /// True if no disk is absent or has failed.
+    covers_all_disks: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -68,7 +70,7 @@ enum SweepError {
     #[error("could not list deleted data")]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Refused(#[from] CommitError),
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
@@ -85,22 +87,23 @@ impl Sweeper {
                     self.retention.reset().await;
                 }
                 self.compact().await;
-                sleep(EVERY).await;
+                sleep(SWEEP_INTERVAL).await;
             }
         };
         stop.run_until_cancelled(work).await;
     }
 
-    /// Dead data that is due until then is deleted now. Its records add the longest time that data may stay.
+    /// The cutoff in Unix seconds: records that are due by then are swept now. Due times include the maximum
+    /// grace period, so a shorter configured one moves the cutoff forward.
     fn due_until(&self) -> u64 {
         self.disks.peers().earliest_unix_ms() / 1_000 + GRACE_S.saturating_sub(self.grace_s)
     }
 
-    /// Gives back the room of what was deleted on the disks of this process.
+    /// Reclaims the space of deleted data on the local disks.
     async fn compact(&self) {
-        for own in self.disks.own().iter().filter(|own| own.failure().is_none()) {
-            if let Err(error) = compact(own.disk()).await {
-                tracing::warn!(error = %chain(&error), disk = %own.id(), "could not reclaim disk space");
+        for local in self.disks.local().iter().filter(|local| local.failure().is_none()) {
+            if let Err(error) = compact(local.disk()).await {
+                tracing::warn!(error = %chain(&error), disk = %local.id(), "could not reclaim disk space");
             }
         }
     }
@@ -123,75 +126,78 @@ impl Sweeper {
         }
     }
 
-    /// Sweeps one page of the dead; whether there may be more. Nothing is deleted while a disk does not answer: it would keep what
-    /// it missed for ever.
+    /// Sweeps one page of garbage records, and returns whether there may be more. Nothing is deleted while a
+    /// disk is unresponsive, because it would keep its copy of the data permanently.
     async fn sweep(&self) -> Result<bool, SweepError> {
-        let is_more_released = self.sweep_released().await?;
-        let scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::DEAD) };
+        let has_more_released = self.sweep_released().await?;
+        let scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::GARBAGE) };
         let now = self.due_until();
         let page = self.store.page(&scan, None).await?;
-        self.metrics.late_s.set(late_s(&page.records, now));
-        let Some(targets) = self.targets() else { return Ok(is_more_released) };
+        self.metrics.late_s.set(overdue_s(&page.records, now));
+        let Some(targets) = self.targets() else { return Ok(has_more_released) };
         let is_due = |record: &Record| keys::due_unix_s(&record.key).is_some_and(|due| due <= now);
         let due: Vec<Record> = page.records.into_iter().take_while(is_due).collect();
-        let mut is_more = is_more_released || due.len() == RECORDS_MAX;
+        let mut has_more = has_more_released || due.len() == RECORDS_MAX;
         self.delete(&self.retain(due).await?, &targets).await?;
-        if targets.is_all {
+        if targets.covers_all_disks {
             let missed = self.store.scan(keys::MISSED, RECORDS_MAX, None).await?.records;
             self.delete(&missed, &targets).await?;
-            is_more |= missed.len() == RECORDS_MAX;
+            has_more |= missed.len() == RECORDS_MAX;
         }
-        Ok(is_more)
+        Ok(has_more)
     }
 
-    /// The disks to delete from; `None` while one of them is silent.
+    /// The disks to delete from, or `None` while any of them is unresponsive.
     fn targets(&self) -> Option<Targets> {
         let view = self.disks.cluster().view();
-        let disks: Vec<DiskId> = view.with_data().collect();
-        let is_all = view.disks.iter().all(|(disk, known)| {
-            matches!(known.record.state, DiskState::Used | DiskState::Draining)
-                && self.disks.takes_data(*disk)
+        let disks: Vec<DiskId> = view.readable_disks().collect();
+        let covers_all_disks = view.disks.iter().all(|(disk, info)| {
+            matches!(info.record.state, DiskState::Used | DiskState::Draining)
+                && self.disks.is_writable(*disk)
         });
-        // A process that has just started knows none yet.
-        let all_answer = !disks.is_empty() && !disks.iter().any(|disk| self.disks.is_silent(*disk));
-        all_answer.then_some(Targets { disks, is_all })
+        // The list is empty just after startup.
+        let all_respond = !disks.is_empty() && !disks.iter().any(|disk| self.disks.is_unresponsive(*disk));
+        all_respond.then_some(Targets { disks, covers_all_disks })
     }
 
     /// Deletes the data of these records, and then the records.
     async fn delete(&self, records: &[Record], targets: &Targets) -> Result<(), SweepError> {
-        let doomed = self.doom(records).await?;
-        let data: Vec<DataId> = doomed.iter().flat_map(|(record, _)| dead_of(record).ids()).collect();
-        // Until no disk has had any: one may have moved to another that had been asked before.
+        let fenced = self.fence(records).await?;
+        let data: Vec<DataId> = fenced.iter().flat_map(|(record, _)| decode_garbage(record).ids()).collect();
+        // Repeat until a pass deletes nothing: a block may have moved to a disk that the pass had already
+        // visited.
         while !data.is_empty() && self.disks.delete(&targets.disks, &data).await? > 0 {}
         self.metrics.swept.inc_by(data.len() as u64);
-        let folder = (!targets.is_all).then_some(keys::MISSED);
-        let gone =
-            doomed.iter().map(|(record, version)| self.commits.commit(removal(record, *version, folder)));
-        try_join_all(gone).await?;
+        let prefix = (!targets.covers_all_disks).then_some(keys::MISSED);
+        let removals =
+            fenced.iter().map(|(record, version)| self.commits.commit(removal(record, *version, prefix)));
+        try_join_all(removals).await?;
         Ok(())
     }
 
-    /// Writes the records again, so that no upload can claim their data any more. A record that was claimed meanwhile is left out.
-    async fn doom<'a>(&self, due: &'a [Record]) -> Result<Vec<(&'a Record, Version)>, SweepError> {
-        let written = due.iter().map(|record| {
+    /// Rewrites the records, so that no upload can claim their data any more. Records that were claimed in
+    /// the meantime are omitted from the result.
+    async fn fence<'a>(&self, due: &'a [Record]) -> Result<Vec<(&'a Record, Version)>, SweepError> {
+        let rewrites = due.iter().map(|record| {
             let compares = vec![Compare { key: record.key.clone(), version: record.version }];
             let writes = vec![Write::Put { key: record.key.clone(), value: record.value.clone() }];
             self.commits.try_commit(Change { compares, writes, ..Change::default() })
         });
-        // All at once, because they share commits then: data dies as fast as many clients can delete it.
-        let written = join_all(written).await;
-        let mut doomed = Vec::with_capacity(due.len());
-        for (record, written) in due.iter().zip(written) {
-            if let Some(version) = written? {
-                doomed.push((record, version));
+        // Run them concurrently so that they share commits. The sweeper must keep up with many clients
+        // deleting at once.
+        let results = join_all(rewrites).await;
+        let mut fenced = Vec::with_capacity(due.len());
+        for (record, result) in due.iter().zip(results) {
+            if let Some(version) = result? {
+                fenced.push((record, version));
             }
         }
-        Ok(doomed)
+        Ok(fenced)
     }
 }
 
-/// How long the first of the dead is overdue. They are in the order in which they are due.
-fn late_s(dead: &[Record], now: u64) -> i64 {
+/// How long the first garbage record is overdue. The records are sorted by due time.
+fn overdue_s(dead: &[Record], now: u64) -> i64 {
     let due = dead.first().and_then(|record| keys::due_unix_s(&record.key));
     i64::try_from(now.saturating_sub(due.unwrap_or(now))).unwrap_or(i64::MAX)
 }
@@ -207,21 +213,21 @@ async fn compact(disk: &Disk) -> Result<(), WriteError> {
     Ok(())
 }
 
-/// The change that removes a record at a version, and puts it into another folder if one is given.
-fn removal(record: &Record, version: Version, folder: Option<&str>) -> Change {
+/// A change that deletes a record at `version`, or moves it under `prefix` if one is given.
+fn removal(record: &Record, version: Version, prefix: Option<&str>) -> Change {
     let name = record.key.rsplit('/').next().unwrap_or_default();
     let mut writes = vec![Write::Delete { key: record.key.clone() }];
     writes.extend(
-        folder.map(|folder| Write::Put { key: [folder, name].concat(), value: record.value.clone() }),
+        prefix.map(|prefix| Write::Put { key: [prefix, name].concat(), value: record.value.clone() }),
     );
     Change { compares: vec![Compare { key: record.key.clone(), version }], writes, ..Change::default() }
 }
 
-/// The data that a record names.
-fn dead_of(record: &Record) -> DeadRecord {
+/// Decodes a garbage record. A corrupt record is logged and treated as empty.
+fn decode_garbage(record: &Record) -> GarbageRecord {
     record.decode().unwrap_or_else(|error| {
         tracing::error!(error = %chain(&error), key = record.key, "a garbage collection record is unreadable");
-        DeadRecord::default()
+        GarbageRecord::default()
     })
 }
 

@@ -1,10 +1,12 @@
 //! The system project's storage: the bucket of images and instance backups, and PlasmaVMC's access key.
 //!
-//! PlasmaVMC presents its configured bucket and key every few seconds, and [`reconcile`] derives the next step from
-//! the records. A first start, an upgrade, a restore and a lost key therefore all take the same path.
+//! PlasmaVMC presents its configured bucket and key every few seconds, and [`reconcile`] derives the next
+//! step from the records. A first start, an upgrade, a restore and a lost key therefore all take the same
+//! path.
 //!
-//! A bucket changes its owner only if PlasmaVMC provably created it. Otherwise it stays with its tenant, and the
-//! system gets a substitute bucket whose name is invalid in S3. System keys reach it under the configured name.
+//! A bucket changes its owner only if PlasmaVMC provably created it. Otherwise it stays with its tenant, and
+//! the system gets a substitute bucket whose name is invalid in S3. System keys reach it under the configured
+//! name.
 
 mod layout;
 mod migration;
@@ -18,11 +20,10 @@ pub(crate) use self::layout::is_system_object;
 use crate::{
     catalog::{Bucket, Catalog},
     clock,
-    commits::{Change, Refused},
+    commits::{Change, CommitError},
     metadata::{
-        keys,
+        encode_replacement, keys,
         records::{AccessKeyRecord, Account, BucketRecord, Owner},
-        replacing,
     },
     objects::{ObjectError, Objects},
     quota_usage::Kind,
@@ -56,12 +57,12 @@ pub(crate) async fn find_bucket(catalog: &Catalog, name: &str) -> Result<Option<
     let name = name.trim_end_matches(SUBSTITUTE_SUFFIX);
     let names = [name.to_owned(), substitute_name(name)];
     let is_system = |bucket: &Bucket| bucket.record.project == SYSTEM_PROJECT;
-    let cached = names.iter().filter_map(|name| catalog.known_bucket(name)).find(is_system);
-    if cached.is_some() && catalog.knows_buckets() {
+    let cached = names.iter().filter_map(|name| catalog.cached_bucket(name)).find(is_system);
+    if cached.is_some() && catalog.is_bucket_cache_current() {
         return Ok(cached);
     }
     for name in &names {
-        if let Some(bucket) = catalog.bucket_now(name).await?.filter(is_system) {
+        if let Some(bucket) = catalog.fetch_bucket(name).await?.filter(is_system) {
             return Ok(Some(bucket));
         }
     }
@@ -73,12 +74,12 @@ pub(crate) async fn reconcile(
     objects: &Objects,
     request: &EnsureSystemStorageRequest,
 ) -> Result<State, ObjectError> {
-    let Some(mut transfer) = Transfer::of_key(objects, request).await? else { return Ok(State::Unmanaged) };
+    let Some(mut transfer) = Transfer::for_key(objects, request).await? else { return Ok(State::Unmanaged) };
     let name = &request.bucket;
     if find_bucket(&objects.catalog, name).await?.is_none() {
-        match objects.catalog.bucket_now(name).await? {
+        match objects.catalog.fetch_bucket(name).await? {
             None => transfer.create_bucket(name, None)?,
-            // Another process was first.
+            // Another process has just created or migrated it.
             Some(bucket) if bucket.record.project == SYSTEM_PROJECT => {}
             Some(bucket) => {
                 let gate = &objects.budgets.gate;
@@ -94,7 +95,7 @@ pub(crate) async fn reconcile(
     if !transfer.change.writes.is_empty() {
         match objects.quota_usage.release(&transfer.owner.project, &transfer.released, &transfer.change).await
         {
-            Err(Refused::Conflict(_)) => return Ok(State::Migrating),
+            Err(CommitError::Conflict(_)) => return Ok(State::Migrating),
             result => objects.catalog.wait_for_change(&transfer.change, result?).await,
         }
         tracing::info!(bucket = name, key = request.access_key, "the system project owns the image storage");
@@ -117,8 +118,8 @@ struct Transfer {
 }
 
 impl Transfer {
-    /// Plans to create or take over the key. `None`: the key is not PlasmaVMC's alone.
-    async fn of_key(
+    /// Plans to create or take over the key. Returns `None` if the key may have users other than PlasmaVMC.
+    async fn for_key(
         objects: &Objects,
         request: &EnsureSystemStorageRequest,
     ) -> Result<Option<Self>, ObjectError> {
@@ -131,7 +132,7 @@ impl Transfer {
             let record: AccessKeyRecord = stored.decode()?;
             let has_secret = objects.catalog.has_secret(id, &record, &request.secret_key);
             if record.project == SYSTEM_PROJECT {
-                // A secret that no sealing key opens is lost, and is replaced below.
+                // A secret that no sealing key can decrypt is lost, and is replaced below.
                 if let Ok(has_secret) = has_secret {
                     return Ok(has_secret.then_some(transfer));
                 }
@@ -172,7 +173,8 @@ impl Transfer {
         Ok(())
     }
 
-    /// Plans the migration from a bucket of another project. False: it changed during the inspection.
+    /// Plans the migration from another project's bucket. Returns false if the bucket changed during the
+    /// inspection.
     async fn migrate_bucket(
         &mut self,
         objects: &Objects,
@@ -202,7 +204,7 @@ impl Transfer {
             record.rejects_system_objects = true;
         }
         let key = keys::bucket(&bucket.name);
-        let value = replacing(&objects.store, &key, &record).await?;
+        let value = encode_replacement(&objects.store, &key, &record).await?;
         self.put(key, bucket.version, value);
         Ok(true)
     }

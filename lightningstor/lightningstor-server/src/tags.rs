@@ -1,69 +1,69 @@
-//! Tags of objects and buckets. Pure.
+//! Parsing and validation of object and bucket tags.
 //!
-//! Those of an object are kept among its headers, in the form in which clients send them with an upload: `a=1&b=2`.
+//! An object's tags are stored with its headers, in the format of the `x-amz-tagging` header: `a=1&b=2`.
 
 use lightningstor_sigv4::{decode_value, encode_value};
 
-/// Tags of an object, and of a bucket, as with AWS.
-pub(crate) const OF_OBJECT_MAX: usize = 10;
-pub(crate) const OF_BUCKET_MAX: usize = 50;
+/// The limits are the same as in AWS.
+pub(crate) const OBJECT_TAGS_MAX: usize = 10;
+pub(crate) const BUCKET_TAGS_MAX: usize = 50;
 const KEY_CHARS_MAX: usize = 128;
 const VALUE_CHARS_MAX: usize = 256;
 
 /// Names and values, in the order in which they were given.
 pub(crate) type Tags = Vec<(String, String)>;
 
-/// Why tags are refused.
+/// The reason why a tag set is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TagError {
-    #[error("{found} tags; the maximum is {most}")]
-    Many { found: usize, most: usize },
+    #[error("{found} tags; the maximum is {max}")]
+    TooMany { found: usize, max: usize },
     #[error("The TagKey you have provided is invalid: {0:?}")]
     Key(String),
     #[error("The TagValue you have provided is invalid: {0:?}")]
     Value(String),
     #[error("Cannot provide multiple Tags with the same key: {0:?}")]
-    Twice(String),
+    DuplicateKey(String),
     #[error("the tags are not URL-encoded: {0:?}")]
-    Form(String),
+    Encoding(String),
 }
 
 /// Checks tags as AWS does.
-pub(crate) fn check(tags: &Tags, most: usize) -> Result<(), TagError> {
-    if tags.len() > most {
-        return Err(TagError::Many { found: tags.len(), most });
+pub(crate) fn check(tags: &Tags, count_max: usize) -> Result<(), TagError> {
+    if tags.len() > count_max {
+        return Err(TagError::TooMany { found: tags.len(), max: count_max });
     }
-    for (at, (key, value)) in tags.iter().enumerate() {
-        if key.is_empty() || !is_text(key, KEY_CHARS_MAX) || key.starts_with("aws:") {
+    for (index, (key, value)) in tags.iter().enumerate() {
+        if key.is_empty() || !is_valid_text(key, KEY_CHARS_MAX) || key.starts_with("aws:") {
             return Err(TagError::Key(key.clone()));
         }
-        if !is_text(value, VALUE_CHARS_MAX) {
+        if !is_valid_text(value, VALUE_CHARS_MAX) {
             return Err(TagError::Value(value.clone()));
         }
-        if tags[..at].iter().any(|(other, _)| other == key) {
-            return Err(TagError::Twice(key.clone()));
+        if tags[..index].iter().any(|(other, _)| other == key) {
+            return Err(TagError::DuplicateKey(key.clone()));
         }
     }
     Ok(())
 }
 
-fn is_text(text: &str, chars_max: usize) -> bool {
-    let may_stand = |character: char| character.is_alphanumeric() || " +-=._:/@".contains(character);
-    text.chars().count() <= chars_max && text.chars().all(may_stand)
+fn is_valid_text(text: &str, chars_max: usize) -> bool {
+    let is_allowed = |character: char| character.is_alphanumeric() || " +-=._:/@".contains(character);
+    text.chars().count() <= chars_max && text.chars().all(is_allowed)
 }
 
-/// Reads tags as clients send them with an upload.
+/// Parses an `x-amz-tagging` header.
 pub(crate) fn parse(header: &str) -> Result<Tags, TagError> {
-    let wrong = || TagError::Form(header.to_owned());
+    let invalid = || TagError::Encoding(header.to_owned());
     let pairs = header.split('&').filter(|pair| !pair.is_empty());
     let decoded = pairs.map(|pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        Ok((decode_value(key).ok_or_else(wrong)?, decode_value(value).ok_or_else(wrong)?))
+        Ok((decode_value(key).ok_or_else(invalid)?, decode_value(value).ok_or_else(invalid)?))
     });
     decoded.collect()
 }
 
-/// Writes tags as [`parse`] reads them.
+/// The inverse of [`parse`].
 pub(crate) fn format(tags: &Tags) -> String {
     let pairs = tags.iter().map(|(key, value)| format!("{}={}", encode_value(key), encode_value(value)));
     pairs.collect::<Vec<_>>().join("&")
@@ -78,24 +78,24 @@ mod tests {
     }
 
     #[test]
-    fn tags_are_read_as_they_were_written() {
-        for (header, wanted) in [
+    fn parse_and_format_round_trip() {
+        for (header, expected) in [
             ("a=1&b=", tags(&[("a", "1"), ("b", "")])),
             ("a+b=%C3%A9%2B&c", tags(&[("a b", "é+"), ("c", "")])),
             ("", Vec::new()),
         ] {
-            let read = parse(header).unwrap();
-            assert_eq!(read, wanted);
-            assert_eq!(parse(&format(&read)).unwrap(), wanted);
+            let parsed = parse(header).unwrap();
+            assert_eq!(parsed, expected);
+            assert_eq!(parse(&format(&parsed)).unwrap(), expected);
         }
         parse("a=%zz").unwrap_err();
         parse("a=%FF").unwrap_err();
     }
 
     #[test]
-    fn what_aws_refuses_is_refused() {
+    fn check_enforces_aws_rules() {
         assert_eq!(check(&tags(&[("a", "1"), ("b é", "x:/@")]), 10), Ok(()));
-        for wrong in [
+        for invalid in [
             tags(&[("", "1")]),
             tags(&[("aws:x", "1")]),
             tags(&[("a", "1"), ("a", "2")]),
@@ -103,7 +103,7 @@ mod tests {
             tags(&[(&"k".repeat(129), "")]),
             tags(&[("a", &"v".repeat(257))]),
         ] {
-            check(&wrong, 10).unwrap_err();
+            check(&invalid, 10).unwrap_err();
         }
         check(&tags(&[("a", ""), ("b", "")]), 1).unwrap_err();
     }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::placement::{ErasureCode, next};
+use crate::placement::{ErasureCode, next_map};
 use bytes::Bytes;
 use lightningstor_extents::{DataId, Disk, DiskId, OpenError, Options};
 use metadata_store::EmbeddedStore;
@@ -22,9 +22,9 @@ use crate::{
     blocks::{Block, Blocks},
     budgets::{Budgets, Defaults},
     catalog::Catalog,
-    cluster::{Cluster, Joining, OwnPlace, PlacementController, View},
+    cluster::{Cluster, DiskRegistrar, NodeLocation, PlacementController, View},
     commits::Commits,
-    data::Data,
+    data::DataStore,
     disks::{Disks, LocalDisk, Peers},
     hashing::Hashing,
     metadata::{NAMESPACE, ServiceStore},
@@ -36,81 +36,83 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The cluster. It ends when it is dropped.
+/// A running cluster, which stops when dropped.
 pub(crate) struct TestCluster {
     pub(crate) store: ServiceStore,
     pub(crate) commits: Commits,
     pub(crate) blocks: Blocks,
-    pub(crate) folder: TempDir,
+    pub(crate) dir: TempDir,
     pub(crate) reached: Arc<Notify>,
-    _running: JoinSet<()>,
+    _tasks: JoinSet<()>,
 }
 
 impl TestCluster {
-    /// So many new disks, with data as `wanted`.
-    pub(crate) async fn new(disks: usize, wanted: ErasureCode) -> Self {
-        Self::open(TempDir::new().unwrap(), disks, wanted, None).await
+    /// Starts a cluster with `disk_count` empty disks that stores data with `code`.
+    pub(crate) async fn new(disk_count: usize, code: ErasureCode) -> Self {
+        Self::open(TempDir::new().unwrap(), disk_count, code, None).await
     }
 
-    /// The same, where one of the disks takes nothing.
-    pub(crate) async fn with_full(disks: usize, wanted: ErasureCode, full: usize) -> Self {
-        Self::open(TempDir::new().unwrap(), disks, wanted, Some(full)).await
+    /// Like [`Self::new`], but the disk at index `full_disk` has no free space.
+    pub(crate) async fn with_full_disk(disk_count: usize, code: ErasureCode, full_disk: usize) -> Self {
+        Self::open(TempDir::new().unwrap(), disk_count, code, Some(full_disk)).await
     }
 
-    /// Ends, and begins anew with more or fewer disks: the first ones of the folder.
-    pub(crate) async fn restart(self, disks: usize, wanted: ErasureCode) -> Self {
-        let Self { store, commits, blocks, folder, _running: mut running, .. } = self;
-        running.shutdown().await;
+    /// Restarts the cluster in the same directory with its first `disk_count` disks, which may be more or
+    /// fewer than before.
+    pub(crate) async fn restart(self, disk_count: usize, code: ErasureCode) -> Self {
+        let Self { store, commits, blocks, dir, _tasks: mut tasks, .. } = self;
+        tasks.shutdown().await;
         drop((store, commits, blocks));
-        Self::open(folder, disks, wanted, None).await
+        Self::open(dir, disk_count, code, None).await
     }
 
-    async fn open(folder: TempDir, disks: usize, wanted: ErasureCode, full: Option<usize>) -> Self {
-        let metadata = folder.path().join("metadata");
-        // Tasks that were ended may still hold what there was before.
+    async fn open(dir: TempDir, disk_count: usize, code: ErasureCode, full_disk: Option<usize>) -> Self {
+        let metadata = dir.path().join("metadata");
+        // After a restart, aborted tasks may briefly keep the store and the disks open.
         let store = loop {
             match EmbeddedStore::open(&metadata, NAMESPACE, TIMEOUT).await {
                 Err(error) if format!("{error:?}").contains("InUse") => {
                     sleep(Duration::from_millis(20)).await
                 }
-                opened => break ServiceStore::over(Arc::new(opened.unwrap())),
+                result => break ServiceStore::over(Arc::new(result.unwrap())),
             }
         };
         let open = |number| {
-            let free_bytes_min = if full == Some(number) { u64::MAX / 2 } else { 0 };
+            let free_bytes_min = if full_disk == Some(number) { u64::MAX / 2 } else { 0 };
             let options = Options { extent_bytes: 8 << 20, free_bytes_min };
-            Disk::open(&folder.path().join(format!("disk-{number}")), &options)
+            Disk::open(&dir.path().join(format!("disk-{number}")), &options)
         };
-        let mut own = Vec::new();
-        while own.len() < disks {
-            match open(own.len()) {
+        let mut local_disks = Vec::new();
+        while local_disks.len() < disk_count {
+            match open(local_disks.len()) {
                 Err(OpenError::InUse { .. }) => sleep(Duration::from_millis(20)).await,
-                opened => own.push(LocalDisk::new(opened.unwrap())),
+                result => local_disks.push(LocalDisk::new(result.unwrap())),
             }
         }
         let stop = CancellationToken::new();
         let (commits, committer) = Commits::new(store.clone(), "site");
         let cluster = Cluster::new(store.clone());
-        let blocks = Blocks::new(Disks::new(own.clone(), cluster.clone(), Peers::new(None)), wanted);
+        let blocks = Blocks::new(Disks::new(local_disks.clone(), cluster.clone(), Peers::new(None)), code);
         let address: Arc<str> = "http://127.0.0.1:1".into();
         let controller = PlacementController {
             blocks: blocks.clone(),
             own_address: Arc::clone(&address),
-            // None is ever silent here.
+            // Local disks never become unresponsive.
             away_after: Duration::ZERO,
-            acting: watch::Sender::new(false),
-            // Disks stay away here until a test says that they are reached again.
-            reached: Arc::default(),
+            leadership: watch::Sender::new(false),
+            // Not the shared notifier, so a disk stays away until a test signals that it is reachable again.
+            leader_contact: Arc::default(),
         };
-        let mut running = JoinSet::new();
-        running.spawn(committer.run(stop.clone()));
-        running.spawn(cluster.clone().run(stop.clone()));
-        running.spawn(controller.run(stop.clone()));
-        let pace = Arc::new(Throttle::new(u64::MAX));
-        for disk in &own {
-            let repair = Repair { disk: disk.clone(), blocks: blocks.clone(), pace: Arc::clone(&pace) };
-            running.spawn(repair.run(stop.clone()));
-            running.spawn(scrub(
+        let mut tasks = JoinSet::new();
+        tasks.spawn(committer.run(stop.clone()));
+        tasks.spawn(cluster.clone().run(stop.clone()));
+        tasks.spawn(controller.run(stop.clone()));
+        let throttle = Arc::new(Throttle::new(u64::MAX));
+        for disk in &local_disks {
+            let repair =
+                Repair { disk: disk.clone(), blocks: blocks.clone(), throttle: Arc::clone(&throttle) };
+            tasks.spawn(repair.run(stop.clone()));
+            tasks.spawn(scrub(
                 disk.clone(),
                 Throttle::new(u64::MAX),
                 Duration::from_millis(100),
@@ -118,74 +120,77 @@ impl TestCluster {
             ));
         }
         let reached = Arc::new(Notify::new());
-        let place = OwnPlace { address, zone: String::new() };
-        let joining = Joining {
+        let location = NodeLocation { address, zone: String::new() };
+        let joining = DiskRegistrar {
             store: store.clone(),
             cluster,
-            disks: own,
-            unopened: Vec::new(),
-            place,
-            reached: Arc::clone(&reached),
+            disks: local_disks,
+            open_errors: Vec::new(),
+            location,
+            leader_contact: Arc::clone(&reached),
         };
-        running.spawn(async move { joining.run(&Health::default().condition("disks")).await });
-        let site = Self { store, commits, blocks, folder, reached, _running: running };
-        site.until(|view| site.disks().iter().all(|disk| view.disks.contains_key(&disk.id()))).await;
-        site
+        tasks.spawn(async move { joining.run(&Health::default().condition("disks")).await });
+        let test_cluster = Self { store, commits, blocks, dir, reached, _tasks: tasks };
+        test_cluster
+            .wait_for_view(|view| test_cluster.disks().iter().all(|disk| view.disks.contains_key(&disk.id())))
+            .await;
+        test_cluster
     }
 
-    /// Objects with their data on these disks.
+    /// Creates an object layer on top of this cluster.
     pub(crate) fn objects(&self) -> Objects {
         self.objects_with(FeatureGate::open())
     }
 
     pub(crate) fn objects_with(&self, gate: FeatureGate) -> Objects {
         let sealing = add_sealing_key("", "tests").unwrap().parse().unwrap();
-        let (store, commits) = (self.store.clone(), self.commits.clone());
+        let store = self.store.clone();
+        let commits = self.commits.clone();
         let catalog = Catalog::new(store.clone(), sealing);
         let quota_usage = QuotaUsage::new(store.clone(), commits.clone());
-        let data = Data::new(self.blocks.clone(), commits.clone(), Hashing::start().unwrap());
+        let data = DataStore::new(self.blocks.clone(), commits.clone(), Hashing::start().unwrap());
         let budgets = Arc::new(Budgets::new(store.clone(), Defaults::from(&Config::default()), gate));
         Objects { store, catalog, quota_usage, budgets, commits, data }
     }
 
     pub(crate) fn disks(&self) -> &[LocalDisk] {
-        self.blocks.disks().own()
+        self.blocks.disks().local()
     }
 
     pub(crate) fn id(&self, number: usize) -> DiskId {
         self.disks()[number].id()
     }
 
-    pub(crate) async fn until(&self, is_so: impl Fn(&View) -> bool) {
+    pub(crate) async fn wait_for_view(&self, predicate: impl Fn(&View) -> bool) {
         let mut views = self.blocks.disks().cluster().views();
-        let so = timeout(TIMEOUT, views.wait_for(|view| is_so(view))).await;
-        assert!(so.is_ok(), "in vain: {:?}", self.blocks.disks().cluster().view());
+        let result = timeout(TIMEOUT, views.wait_for(|view| predicate(view))).await;
+        assert!(result.is_ok(), "timed out waiting for the view: {:?}", self.blocks.disks().cluster().view());
     }
 
-    /// Waits until all disks are known, none lacks anything, and no better map is known.
+    /// Waits until all disks have joined, none is still being filled, and the placement map has converged.
     pub(crate) async fn settled(&self) {
-        self.until(|view| {
+        self.wait_for_view(|view| {
             let are_known = self.disks().iter().all(|disk| view.disks.contains_key(&disk.id()));
             let is_filling = view.map.groups().iter().flatten().flatten().any(|slot| slot.is_filling);
-            are_known && !is_filling && next(&view.map, &view.members()).is_none()
+            are_known && !is_filling && next_map(&view.map, &view.members()).is_none()
         })
         .await;
     }
 
-    /// Writes a block of so many bytes.
+    /// Writes a block of the given size, and returns it with its content.
     pub(crate) async fn write(&self, bytes: usize) -> (Block, Bytes) {
         let data = DataId(Uuid::now_v7().into_bytes());
         let block = Block { data, number: 0, code: self.blocks.code(), bytes };
-        let sent: Bytes = data.0.iter().copied().cycle().take(bytes).collect();
-        self.blocks.write(block, &sent).await.unwrap();
-        (block, sent)
+        let content: Bytes = data.0.iter().copied().cycle().take(bytes).collect();
+        self.blocks.write(block, &content).await.unwrap();
+        (block, content)
     }
 
-    /// Reads all of these, and checks them.
-    pub(crate) async fn check(&self, written: &[(Block, Bytes)]) {
-        for (block, sent) in written {
-            let read = self.blocks.read(*block, 0..block.bytes).await.unwrap();
-            assert_eq!(read, sent, "{block:?}");
+    /// Asserts that each block reads back with the given content.
+    pub(crate) async fn check(&self, blocks: &[(Block, Bytes)]) {
+        for (block, content) in blocks {
+            let actual = self.blocks.read(*block, 0..block.bytes).await.unwrap();
+            assert_eq!(actual, content, "{block:?}");
         }
     }
 }

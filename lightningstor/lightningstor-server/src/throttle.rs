@@ -7,7 +7,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// So many bytes a second, for all who share it.
+/// A limit in bytes per second, shared by all its users.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     bytes_per_s: u64,
@@ -19,16 +19,16 @@ impl Throttle {
         Self { bytes_per_s: bytes_per_s.max(1), next: Mutex::new(Instant::now()) }
     }
 
-    /// Waits until so many bytes may go.
+    /// Waits until the rate limit allows `bytes` to be transferred.
     pub(crate) async fn take(&self, bytes: usize) {
-        let takes = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s as f64);
-        let turn = {
+        let duration = Duration::from_secs_f64(bytes as f64 / self.bytes_per_s as f64);
+        let start_at = {
             let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
-            let turn = (*next).max(Instant::now());
-            *next = turn + takes;
-            turn
+            let start_at = (*next).max(Instant::now());
+            *next = start_at + duration;
+            start_at
         };
-        sleep_until(turn).await;
+        sleep_until(start_at).await;
     }
 }
 
@@ -37,15 +37,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn bytes_take_their_time_and_idle_time_is_not_made_up_for() {
-        let (pace, start) = (Throttle::new(1_000), Instant::now());
+    async fn limits_rate_without_credit_for_idle_time() {
+        let throttle = Throttle::new(1_000);
+        let start = Instant::now();
         for _ in 0..3 {
-            pace.take(500).await;
+            throttle.take(500).await;
         }
         assert_eq!(start.elapsed(), Duration::from_secs(1));
         tokio::time::sleep(Duration::from_secs(60)).await;
-        pace.take(1_000).await;
-        pace.take(1).await;
+        throttle.take(1_000).await;
+        throttle.take(1).await;
         assert_eq!(start.elapsed(), Duration::from_secs(62));
     }
 }

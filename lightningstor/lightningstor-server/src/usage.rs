@@ -1,7 +1,8 @@
 //! Usage accounting per bucket: objects and bytes, including older versions.
 //!
-//! It is counted in the commits that change it, so that it is always right. Each process has rows of its own for that, one for every
-//! commit that it has under way at a time: nobody waits for anybody else's. What a bucket holds is the sum of its rows.
+//! Usage is updated in the same commit as the objects, so it is always exact. To avoid contention, each
+//! process has its own counter rows, one for each commit that it can have in flight. A bucket's usage is the
+//! sum of its rows.
 
 use std::collections::HashMap;
 
@@ -13,12 +14,12 @@ use crate::{
     budgets::Footprint,
     metadata::{
         ServiceStore,
-        head::{Head, Listed},
+        head::{Head, HeadSummary},
         keys,
     },
 };
 
-/// Buckets whose rows are kept in memory.
+/// The maximum number of buckets whose rows are cached.
 const ROWS_MAX: usize = 10_000;
 
 /// Objects and their bytes.
@@ -28,12 +29,13 @@ pub(crate) struct Usage {
     pub(crate) bytes: i64,
 }
 
-/// A row. What it counts is less than nothing where a process deletes what others have written.
+/// One counter of a bucket's usage. It can be negative if a process deletes objects that others wrote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Row {
     #[serde(flatten)]
     pub(crate) used: Usage,
-    /// How large it may become before it has a look at the bucket's quota; `None`: there was no quota at the last look.
+    /// How far `used` may grow before the bucket's quota is checked again. `None` if there was no quota at
+    /// the last check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) allowed: Option<Usage>,
     #[serde(default, skip_serializing_if = "Footprint::is_zero")]
@@ -49,35 +51,34 @@ impl Row {
     /// A new row. The process that writes it does not know yet whether the bucket has a quota.
     pub(crate) const NEW: Self = Self {
         used: Usage { objects: 0, bytes: 0 },
-        allowed: Some(Usage::LEAST),
+        allowed: Some(Usage::MIN),
         metadata: Footprint { records: 0, bytes: 0 },
     };
 }
 
 impl Usage {
-    /// As an allowance, it is none at all.
-    pub(crate) const LEAST: Self = Self { objects: i64::MIN, bytes: i64::MIN };
+    /// As an allowance, this permits no growth.
+    pub(crate) const MIN: Self = Self { objects: i64::MIN, bytes: i64::MIN };
 
-    /// What a version takes. A delete marker takes nothing.
-    pub(crate) fn of(listed: &Listed) -> Self {
+    /// The usage of an object version, which is zero for a delete marker.
+    pub(crate) fn for_version(listed: &HeadSummary) -> Self {
         match listed.is_marker {
             true => Self::default(),
             false => Self { objects: 1, bytes: i64::try_from(listed.bytes).unwrap_or(i64::MAX) },
         }
     }
 
-    /// What a part of an upload takes, and in which bucket.
-    pub(crate) fn of_part(part: &Head) -> Option<(Uuid, Self)> {
-        Some((
-            Uuid::from_slice(&part.details.counted_in).ok()?,
-            Self { objects: 0, ..Self::of(&part.listed) },
-        ))
+    /// The usage of an upload part, and the bucket that it is charged to.
+    pub(crate) fn for_part(part: &Head) -> Option<(Uuid, Self)> {
+        let bucket = Uuid::from_slice(&part.details.counted_in).ok()?;
+        let usage = Self { objects: 0, ..Self::for_version(&part.summary) };
+        Some((bucket, usage))
     }
 
-    /// Whether there is room for a change where so much is left. What becomes less always has room.
-    pub(crate) fn fits(&self, left: &Self) -> bool {
-        let fits = |change: i64, left: i64| change <= 0 || change <= left;
-        fits(self.objects, left.objects) && fits(self.bytes, left.bytes)
+    /// Whether this change fits into the `remaining` quota. A decrease always fits.
+    pub(crate) fn fits(&self, remaining: &Self) -> bool {
+        let fits = |change: i64, remaining: i64| change <= 0 || change <= remaining;
+        fits(self.objects, remaining.objects) && fits(self.bytes, remaining.bytes)
     }
 }
 
@@ -96,39 +97,40 @@ impl std::ops::AddAssign for Usage {
     }
 }
 
-/// The rows that commits of one turn write. Only one of them is under way at a time.
+/// The usage rows of one commit slot. A slot has at most one commit in flight.
 #[derive(Debug)]
 pub(crate) struct Rows {
-    /// What no other rows are called.
+    /// The slot's name, unique in the cluster.
     name: String,
-    known: HashMap<Uuid, (Version, Row)>,
+    cache: HashMap<Uuid, (Version, Row)>,
 }
 
-/// A row that a commit changes.
+/// A commit's update to one row.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Changed {
-    /// Before.
+pub(crate) struct RowUpdate {
+    /// The row's version before the commit.
     pub(crate) version: Version,
     pub(crate) change: Usage,
-    /// Afterwards.
+    /// The row after the commit.
     pub(crate) row: Row,
 }
 
-impl Changed {
-    /// Whether it grows, and by more than it is allowed to.
-    pub(crate) fn is_beyond(&self) -> bool {
-        let is_beyond = |change: i64, used: i64, allowed: i64| change > 0 && used > allowed;
-        let (change, used) = (&self.change, &self.row.used);
+impl RowUpdate {
+    /// Whether the update grows the row beyond its allowance.
+    pub(crate) fn exceeds_allowance(&self) -> bool {
+        let exceeds = |change: i64, used: i64, allowed: i64| change > 0 && used > allowed;
+        let change = &self.change;
+        let used = &self.row.used;
         self.row.allowed.is_some_and(|allowed| {
-            is_beyond(change.objects, used.objects, allowed.objects)
-                || is_beyond(change.bytes, used.bytes, allowed.bytes)
+            exceeds(change.objects, used.objects, allowed.objects)
+                || exceeds(change.bytes, used.bytes, allowed.bytes)
         })
     }
 }
 
 impl Rows {
     pub(crate) fn new(name: String) -> Self {
-        Self { name, known: HashMap::new() }
+        Self { name, cache: HashMap::new() }
     }
 
     /// The key of a bucket's row.
@@ -136,38 +138,43 @@ impl Rows {
         keys::usage_row(bucket, &self.name)
     }
 
-    /// The rows that a commit with these changes writes.
-    pub(crate) async fn after(
+    /// Computes the row updates for a commit with these usage changes.
+    pub(crate) async fn plan_updates(
         &self,
         store: &ServiceStore,
         changes: &[(Uuid, Usage)],
-    ) -> Result<HashMap<Uuid, Changed>, StoreError> {
-        let mut after = HashMap::new();
+    ) -> Result<HashMap<Uuid, RowUpdate>, StoreError> {
+        let mut updates = HashMap::new();
         for (bucket, change) in changes {
-            if !after.contains_key(bucket) {
+            if !updates.contains_key(bucket) {
                 let (version, row) = self.row(store, *bucket).await?;
-                after.insert(*bucket, Changed { version, change: Usage::default(), row });
+                updates.insert(*bucket, RowUpdate { version, change: Usage::default(), row });
             }
-            if let Some(changed) = after.get_mut(bucket) {
-                changed.change += *change;
-                changed.row.used += *change;
+            if let Some(update) = updates.get_mut(bucket) {
+                update.change += *change;
+                update.row.used += *change;
             }
         }
-        Ok(after)
+        Ok(updates)
     }
 
     async fn row(&self, store: &ServiceStore, bucket: Uuid) -> Result<(Version, Row), StoreError> {
-        if let Some(known) = self.known.get(&bucket) {
-            return Ok(*known);
+        if let Some(cached) = self.cache.get(&bucket) {
+            return Ok(*cached);
         }
-        let found = store.get(&self.key(bucket), Version::ABSENT).await?;
-        found.map_or(Ok((Version::ABSENT, Row::NEW)), |found| Ok((found.version, found.decode()?)))
+        let record = store.get(&self.key(bucket), Version::ABSENT).await?;
+        record.map_or(Ok((Version::ABSENT, Row::NEW)), |record| Ok((record.version, record.decode()?)))
     }
 
-    /// Writes the rows with a commit. Nobody else counts in them, but others may take their allowances away, and an earlier commit
-    /// of which nobody knows what became of it can take effect late.
-    pub(crate) fn add(&self, after: &HashMap<Uuid, Changed>, commit: &mut Commit) -> Result<(), StoreError> {
-        for (bucket, Changed { version, row, .. }) in after {
+    /// Adds the row writes to a commit, conditional on their versions. Only this slot counts in these rows,
+    /// but other slots may revoke their allowances, and an earlier commit with an unknown outcome may still
+    /// take effect.
+    pub(crate) fn add_to_commit(
+        &self,
+        updates: &HashMap<Uuid, RowUpdate>,
+        commit: &mut Commit,
+    ) -> Result<(), StoreError> {
+        for (bucket, RowUpdate { version, row, .. }) in updates {
             let key = self.key(*bucket);
             commit.compares.push(Compare { key: key.clone(), version: *version });
             commit.writes.push(Write::Put { key, value: metadata_store::encode(row)? });
@@ -175,16 +182,16 @@ impl Rows {
         Ok(())
     }
 
-    /// The commit has taken effect.
-    pub(crate) fn are(&mut self, after: HashMap<Uuid, Changed>, version: Version) {
-        if self.known.len() > ROWS_MAX {
-            self.known.clear();
+    /// Caches the rows after a successful commit.
+    pub(crate) fn record_committed(&mut self, updates: HashMap<Uuid, RowUpdate>, version: Version) {
+        if self.cache.len() > ROWS_MAX {
+            self.cache.clear();
         }
-        self.known.extend(after.into_iter().map(|(bucket, changed)| (bucket, (version, changed.row))));
+        self.cache.extend(updates.into_iter().map(|(bucket, update)| (bucket, (version, update.row))));
     }
 
-    /// The rows are unknown: the store is asked again.
-    pub(crate) fn are_unknown(&mut self, after: &HashMap<Uuid, Changed>) {
-        self.known.retain(|bucket, _| !after.contains_key(bucket));
+    /// Evicts the rows from the cache, so that they are read from the store again.
+    pub(crate) fn invalidate(&mut self, updates: &HashMap<Uuid, RowUpdate>) {
+        self.cache.retain(|bucket, _| !updates.contains_key(bucket));
     }
 }

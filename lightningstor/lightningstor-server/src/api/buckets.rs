@@ -1,4 +1,4 @@
-//! Buckets and what they hold, as operators and the members of their projects see them.
+//! The control API for bucket usage, quotas, ACL modes and replication.
 
 use lightningstor_proto::v1::{
     self, Bucket, DeleteBucketReplicationRequest, DeleteBucketReplicationResponse, ListBucketsRequest,
@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use super::{
     is_listed,
     owned::{self, Caller},
-    page_of, store_failed,
+    parse_page, store_status,
 };
 use crate::{
     acl::Ownership,
@@ -25,7 +25,7 @@ use crate::{
     quotas::Quota,
 };
 
-/// Answers people about buckets.
+/// Implements the `Buckets` gRPC service.
 #[derive(Debug)]
 pub(crate) struct BucketsApi {
     pub(crate) objects: Objects,
@@ -37,8 +37,8 @@ pub(super) async fn find(objects: &Objects, name: &str) -> Result<catalog::Bucke
     if name.len() > 63 {
         return Err(Status::invalid_argument("bucket: expected a name of at most 63 characters"));
     }
-    let bucket = objects.catalog.bucket_now(name).await.map_err(|error| store_failed(&error))?;
-    bucket.ok_or_else(|| failed(&ObjectError::NoBucket(name.to_owned())))
+    let bucket = objects.catalog.fetch_bucket(name).await.map_err(|error| store_status(&error))?;
+    bucket.ok_or_else(|| object_status(&ObjectError::NoBucket(name.to_owned())))
 }
 
 fn acl_mode(bucket: &BucketRecord) -> &'static str {
@@ -49,10 +49,10 @@ fn acl_mode(bucket: &BucketRecord) -> &'static str {
     }
 }
 
-pub(super) fn failed(error: &ObjectError) -> Status {
+pub(super) fn object_status(error: &ObjectError) -> Status {
     match error {
-        ObjectError::Store(error) => store_failed(error),
-        ObjectError::Refused(error) => super::refused(error),
+        ObjectError::Store(error) => store_status(error),
+        ObjectError::Commit(error) => super::commit_status(error),
         ObjectError::NoBucket(_) => Status::not_found(format!("{error}; see: photon storage usage")),
         ObjectError::Contended => Status::aborted("too many concurrent changes to the bucket; try again"),
         error => Status::internal(chain(error).to_string()),
@@ -79,17 +79,18 @@ impl BucketsApi {
         is_included: &(dyn Fn(&str) -> bool + Sync),
     ) -> Result<Response<ListBucketsResponse>, Status> {
         let ListBucketsRequest { page_size, page_token } = request;
-        let (store, page) = (&self.objects.store, page_of(page_size, page_token)?);
-        let is_seen = |found: &Record| Ok(is_included(&found.decode::<BucketRecord>()?.project));
-        let page = owned::page(store, keys::BUCKETS, page, is_seen).await;
-        let (records, next_page_token) = page.map_err(|error| store_failed(&error))?;
+        let store = &self.objects.store;
+        let page = parse_page(page_size, page_token)?;
+        let is_visible = |entry: &Record| Ok(is_included(&entry.decode::<BucketRecord>()?.project));
+        let page = owned::page(store, keys::BUCKETS, page, is_visible).await;
+        let (records, next_page_token) = page.map_err(|error| store_status(&error))?;
         let mut buckets = Vec::with_capacity(records.len());
-        for found in &records {
-            let bucket = self.objects.catalog.read_bucket(&found.key[keys::BUCKETS.len()..], found);
-            let bucket = bucket.map_err(|error| store_failed(&error))?;
-            let (usage, quota) = self.objects.usage(&bucket).await.map_err(|error| failed(&error))?;
+        for entry in &records {
+            let bucket = self.objects.catalog.decode_bucket(&entry.key[keys::BUCKETS.len()..], entry);
+            let bucket = bucket.map_err(|error| store_status(&error))?;
+            let (usage, quota) = self.objects.usage(&bucket).await.map_err(|error| object_status(&error))?;
             buckets.push(Bucket {
-                replication: self.replication(&bucket).await.map_err(|error| store_failed(&error))?,
+                replication: self.replication(&bucket).await.map_err(|error| store_status(&error))?,
                 acls: acl_mode(&bucket.record).to_owned(),
                 name: bucket.name,
                 project_name: self.projects.name(&bucket.record.project),
@@ -128,18 +129,18 @@ impl Buckets for BucketsApi {
         };
         let bucket = find(&self.objects, &name).await?;
         if !is_listed(&caller, &bucket.record.project) {
-            return Err(failed(&ObjectError::NoBucket(name)));
+            return Err(object_status(&ObjectError::NoBucket(name)));
         }
         caller.allow(Action::Write, &bucket.record.project)?;
         let change = |record: &mut BucketRecord| {
             let block = record.public_access.0.get_or_insert_default();
-            (block.blocks_acls, block.ignores_acls) = (is_blocked, is_blocked);
+            block.blocks_acls = is_blocked;
+            block.ignores_acls = is_blocked;
             record.acl.take_if(|_| !is_enabled);
-            record.set_ownership(
-                is_enabled.then_some(record.ownership.unwrap_or(Ownership::BucketOwnerPreferred)),
-            )
+            let ownership = record.ownership.unwrap_or(Ownership::BucketOwnerPreferred);
+            record.set_ownership(is_enabled.then_some(ownership))
         };
-        self.objects.try_configure(&bucket, change).await.map_err(|error| failed(&error))?;
+        self.objects.try_configure(&bucket, change).await.map_err(|error| object_status(&error))?;
         Ok(Response::new(SetBucketAclsResponse {}))
     }
 
@@ -162,7 +163,7 @@ impl Buckets for BucketsApi {
         self.objects
             .configure(&bucket, |record| record.replication = None)
             .await
-            .map_err(|error| failed(&error))?;
+            .map_err(|error| object_status(&error))?;
         Ok(Response::new(DeleteBucketReplicationResponse {}))
     }
 
@@ -174,7 +175,7 @@ impl Buckets for BucketsApi {
         let SetBucketQuotaRequest { bucket: name, quota } = request.into_inner();
         let quota = quota.map(Quota::try_from).transpose()?;
         let bucket = find(&self.objects, &name).await?;
-        self.objects.set_quota(&bucket, quota).await.map_err(|error| failed(&error))?;
+        self.objects.set_quota(&bucket, quota).await.map_err(|error| object_status(&error))?;
         Ok(Response::new(SetBucketQuotaResponse {}))
     }
 }

@@ -4,18 +4,18 @@ use lightningstor_proto::v1::{Budget, GetBudgetRequest, SetBudgetRequest, budget
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, owned::Caller, store_failed};
+use super::{Api, owned::Caller, store_status};
 use crate::budgets::{DEFAULT_RETENTION_DAYS, Limits};
 
 impl Api {
     async fn budget(&self, project: &str, limits: Limits) -> Result<Response<Budget>, Status> {
         let budgets = &self.objects.budgets;
-        let used = budgets.measure(project).await.map_err(|error| store_failed(&error))?;
+        let usage = budgets.measure(project).await.map_err(|error| store_status(&error))?;
         let default_requests = u64::from(budgets.defaults.request_capacity.div_ceil(2));
         Ok(Response::new(Budget {
-            records: used.records.unsigned_abs(),
+            records: usage.records.unsigned_abs(),
             records_max: limits.records.unwrap_or(u64::MAX),
-            record_bytes: used.bytes.unsigned_abs(),
+            record_bytes: usage.bytes.unsigned_abs(),
             record_bytes_max: limits.record_bytes.unwrap_or(u64::MAX),
             retention_days_max: limits.retention_days.unwrap_or(DEFAULT_RETENTION_DAYS),
             requests_max: limits.requests.unwrap_or(default_requests),
@@ -28,7 +28,7 @@ impl Budgets for Api {
     async fn get_budget(&self, request: Request<GetBudgetRequest>) -> Result<Response<Budget>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.project(&caller, &request.get_ref().project).await?;
-        let limits = self.objects.budgets.reload(&project.id).await.map_err(|error| store_failed(&error))?;
+        let limits = self.objects.budgets.reload(&project.id).await.map_err(|error| store_status(&error))?;
         self.budget(&project.id, limits).await
     }
 
@@ -46,7 +46,7 @@ impl Budgets for Api {
         if update != Limits::default() {
             budgets.gate.require("a storage budget").await?;
         }
-        let limits = budgets.set(&project.id, update).await.map_err(|error| store_failed(&error))?;
+        let limits = budgets.set(&project.id, update).await.map_err(|error| store_status(&error))?;
         self.budget(&project.id, limits).await
     }
 }

@@ -1,4 +1,4 @@
-//! The disks, as operators see them.
+//! The operator API for listing, draining and removing disks.
 
 use lightningstor_extents::DiskId;
 use lightningstor_proto::v1::{
@@ -8,10 +8,10 @@ use lightningstor_proto::v1::{
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{allow, store_failed};
+use super::{authorize_operator, store_status};
 use crate::{
     blocks::Blocks,
-    cluster::{KnownDisk, View, what_to_do},
+    cluster::{KnownDisk, View, failed_disk_advice},
     health,
     metadata::{
         keys,
@@ -19,42 +19,42 @@ use crate::{
     },
 };
 
-/// Answers operators about disks.
+/// Implements the `Disks` gRPC service.
 #[derive(Debug)]
 pub(crate) struct DisksApi(pub(crate) Blocks);
 
 impl DisksApi {
-    /// The disk of this id, if there is one.
-    fn known(&self, id: &str) -> Result<(DiskId, KnownDisk), Status> {
+    fn find_disk(&self, id: &str) -> Result<(DiskId, KnownDisk), Status> {
         let view = self.0.disks().cluster().view();
         let disk = keys::parse_disk(id).ok();
-        let known = disk.and_then(|disk| Some((disk, view.disks.get(&disk)?.clone())));
-        known.ok_or_else(|| {
+        let info = disk.and_then(|disk| Some((disk, view.disks.get(&disk)?.clone())));
+        info.ok_or_else(|| {
             Status::not_found(format!("there is no disk {id:?}; `photon storage disk list` shows all"))
         })
     }
 }
 
-fn shown(blocks: &Blocks, view: &View, disk: DiskId, known: &KnownDisk) -> Disk {
+fn disk_to_proto(blocks: &Blocks, view: &View, disk: DiskId, info: &KnownDisk) -> Disk {
     let slots = || view.map.groups().iter().flatten().flatten().filter(|slot| slot.disk == disk);
     let count = |slots: usize| u32::try_from(slots).unwrap_or(u32::MAX);
-    let state = match known.record.state {
-        _ if known.record.failure.is_some() => State::Failed,
+    let state = match info.record.state {
+        _ if info.record.failure.is_some() => State::Failed,
         DiskState::Used => State::Used,
         DiskState::Draining => State::Draining,
         DiskState::Away => State::Away,
         DiskState::Failed => State::Failed,
     };
-    let failure = known.record.failure.as_ref().map(|why| format!("{why}; {}", what_to_do(disk)));
+    let failure =
+        info.record.failure.as_ref().map(|reason| format!("{reason}; {}", failed_disk_advice(disk)));
     let usage = blocks.disks().usage(disk);
     Disk {
         used_bytes: usage.as_ref().map(|usage| usage.used_bytes),
         free_bytes: usage.map(|usage| usage.free_bytes),
         warnings: health::warnings(blocks.disks(), disk),
         id: disk.to_string(),
-        address: known.record.address.clone(),
-        zone: known.record.zone.clone(),
-        bytes: known.record.bytes,
+        address: info.record.address.clone(),
+        zone: info.record.zone.clone(),
+        bytes: info.record.bytes,
         state: state.into(),
         slots: count(slots().count()),
         filling_slots: count(slots().filter(|slot| slot.is_filling).count()),
@@ -68,9 +68,10 @@ impl Disks for DisksApi {
         &self,
         request: Request<ListDisksRequest>,
     ) -> Result<Response<ListDisksResponse>, Status> {
-        allow(&request, Action::Read)?;
+        authorize_operator(&request, Action::Read)?;
         let view = self.0.disks().cluster().view();
-        let disks = view.disks.iter().map(|(disk, known)| shown(&self.0, &view, *disk, known)).collect();
+        let disks =
+            view.disks.iter().map(|(disk, info)| disk_to_proto(&self.0, &view, *disk, info)).collect();
         Ok(Response::new(ListDisksResponse { disks }))
     }
 
@@ -78,9 +79,9 @@ impl Disks for DisksApi {
         &self,
         request: Request<DrainDiskRequest>,
     ) -> Result<Response<DrainDiskResponse>, Status> {
-        allow(&request, Action::Admin)?;
+        authorize_operator(&request, Action::Admin)?;
         let DrainDiskRequest { id, is_cancelled, is_gone, reduces_redundancy } = request.into_inner();
-        let (disk, _) = self.known(&id)?;
+        let (disk, _) = self.find_disk(&id)?;
         let state = match (is_cancelled, is_gone) {
             (false, false) => DiskState::Draining,
             (true, false) => DiskState::Used,
@@ -90,19 +91,19 @@ impl Disks for DisksApi {
             }
         };
         if state == DiskState::Draining
-            && !self.0.disks().cluster().view().can_empty(disk, reduces_redundancy)
+            && !self.0.disks().cluster().view().can_drain(disk, reduces_redundancy)
         {
             return Err(Status::failed_precondition(
                 "too few other disks could take its data; add one first, or accept fewer copies with --reduce-redundancy",
             ));
         }
-        // One that is away, or has failed, is used again when it is back.
+        // An offline or failed disk keeps its state until it recovers.
         let change = |record: DiskRecord| match record.state {
             DiskState::Away | DiskState::Failed if !is_gone => Some(record),
             _ => Some(DiskRecord { state, reduces_redundancy, ..record }),
         };
-        let changed = self.0.disks().cluster().change_disk(disk, change).await;
-        changed.map_err(|error| store_failed(&error))?;
+        let result = self.0.disks().cluster().change_disk(disk, change).await;
+        result.map_err(|error| store_status(&error))?;
         Ok(Response::new(DrainDiskResponse {}))
     }
 
@@ -110,17 +111,17 @@ impl Disks for DisksApi {
         &self,
         request: Request<RemoveDiskRequest>,
     ) -> Result<Response<RemoveDiskResponse>, Status> {
-        allow(&request, Action::Admin)?;
+        authorize_operator(&request, Action::Admin)?;
         let RemoveDiskRequest { id } = request.into_inner();
-        let (disk, known) = self.known(&id)?;
+        let (disk, info) = self.find_disk(&id)?;
         let view = self.0.disks().cluster().view();
         let mut slots = view.map.groups().iter().flatten().flatten();
-        // Who fills a slot may still read what this disk has.
+        // A disk that is backfilling a slot may still read from this one.
         let is_needed = slots.any(|slot| slot.disk == disk || slot.former == Some(disk));
-        // Without a successor, it has no slot long before the others have everything.
+        // Without a replacement, the disk loses its slots long before its data has been copied.
         let has_data = self.0.disks().usage(disk).is_none_or(|usage| usage.used_bytes > 0);
-        let is_needed = is_needed || known.record.reduces_redundancy && has_data;
-        let refusal = match known.record.state {
+        let is_needed = is_needed || info.record.reduces_redundancy && has_data;
+        let rejection = match info.record.state {
             DiskState::Draining | DiskState::Failed if !is_needed => None,
             DiskState::Away => None,
             DiskState::Failed => Some(format!(
@@ -128,11 +129,11 @@ impl Disks for DisksApi {
             )),
             _ => Some(format!("disk {id} is in use; drain it first: photon storage disk drain {id}")),
         };
-        if let Some(refusal) = refusal {
-            return Err(Status::failed_precondition(refusal));
+        if let Some(rejection) = rejection {
+            return Err(Status::failed_precondition(rejection));
         }
-        let changed = self.0.disks().cluster().change_disk(disk, |_record| None).await;
-        changed.map_err(|error| store_failed(&error))?;
+        let result = self.0.disks().cluster().change_disk(disk, |_record| None).await;
+        result.map_err(|error| store_status(&error))?;
         Ok(Response::new(RemoveDiskResponse {}))
     }
 }

@@ -1,4 +1,4 @@
-//! The examination of all data, as operators ask for it.
+//! The operator API for integrity checks and orphan recovery.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,34 +10,33 @@ use photon_runtime::Action;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tonic::{Request, Response, Status};
 
-use super::{allow, store_failed};
+use super::{authorize_operator, store_status};
 use crate::{
-    doctor::{Doctor, Examined},
+    doctor::{CheckProgress, Doctor},
     objects::Objects,
     throttle::Throttle,
 };
 
-/// Between two reports of progress.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Examines the data for operators, for one at a time.
+/// Implements the `Doctor` gRPC service. Only one check runs at a time.
 #[derive(Debug)]
 pub(crate) struct DoctorApi {
     doctor: Doctor,
     objects: Objects,
-    turn: Arc<Semaphore>,
+    semaphore: Arc<Semaphore>,
 }
 
 impl DoctorApi {
     pub(crate) fn new(doctor: Doctor, objects: Objects) -> Self {
-        Self { doctor, objects, turn: Arc::new(Semaphore::new(1)) }
+        Self { doctor, objects, semaphore: Arc::new(Semaphore::new(1)) }
     }
 
-    fn take_turn(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let busy = |_taken| {
+    fn acquire_permit(&self) -> Result<OwnedSemaphorePermit, Status> {
+        let busy = |_error| {
             Status::resource_exhausted("another integrity check is running on this node; try again later")
         };
-        Arc::clone(&self.turn).try_acquire_owned().map_err(busy)
+        Arc::clone(&self.semaphore).try_acquire_owned().map_err(busy)
     }
 }
 
@@ -50,55 +49,57 @@ impl doctor_server::Doctor for DoctorApi {
         &self,
         request: Request<ResolveOrphansRequest>,
     ) -> Result<Response<Self::ResolveOrphansStream>, Status> {
-        allow(&request, Action::Admin)?;
-        let _turn = self.take_turn()?;
+        authorize_operator(&request, Action::Admin)?;
+        let _permit = self.acquire_permit()?;
         let orphans = self.doctor.orphans(self.objects.clone(), request.into_inner()).await;
-        let orphans = orphans.map_err(|error| store_failed(&error))?;
-        let resolved = futures::stream::unfold(orphans, |mut orphans| async move {
+        let orphans = orphans.map_err(|error| store_status(&error))?;
+        let responses = futures::stream::unfold(orphans, |mut orphans| async move {
             Some((Ok(orphans.next().await?), orphans))
         });
-        Ok(Response::new(Box::pin(resolved)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn examine(
         &self,
         request: Request<ExamineRequest>,
     ) -> Result<Response<Self::ExamineStream>, Status> {
-        allow(&request, Action::Admin)?;
-        let turn = self.take_turn()?;
+        authorize_operator(&request, Action::Admin)?;
+        let permit = self.acquire_permit()?;
         let ExamineRequest { read_bytes_per_s } = request.into_inner();
-        let pace = (read_bytes_per_s > 0).then(|| Throttle::new(read_bytes_per_s));
-        let (telling, examined) = watch::channel(Examined::default());
-        let (doctor, last) = (self.doctor.clone(), examined.clone());
+        let throttle = (read_bytes_per_s > 0).then(|| Throttle::new(read_bytes_per_s));
+        let (progress_sender, progress) = watch::channel(CheckProgress::default());
+        let doctor = self.doctor.clone();
+        let final_progress = progress.clone();
         let work = async move {
-            let findings = doctor.examine(pace, telling).await.map_err(|error| store_failed(&error))?;
-            drop(turn);
-            let examined = *last.borrow();
-            Ok(ExamineResponse { findings: Some(findings), ..shown(examined) })
+            let findings =
+                doctor.examine(throttle, progress_sender).await.map_err(|error| store_status(&error))?;
+            drop(permit);
+            let progress = *final_progress.borrow();
+            Ok(ExamineResponse { findings: Some(findings), ..progress_response(progress) })
         };
-        Ok(Response::new(told(Box::pin(work), examined)))
+        Ok(Response::new(with_progress(Box::pin(work), progress)))
     }
 }
 
-fn shown(Examined { data, objects, bytes }: Examined) -> ExamineResponse {
+fn progress_response(CheckProgress { data, objects, bytes }: CheckProgress) -> ExamineResponse {
     ExamineResponse { data, objects, bytes, findings: None }
 }
 
-/// What callers hear while the work goes on: how far it is, and at last what was found. The work ends if nobody listens.
-fn told(
+/// Streams periodic progress, then the findings. Dropping the stream cancels the check.
+fn with_progress(
     work: BoxFuture<'static, Result<ExamineResponse, Status>>,
-    examined: watch::Receiver<Examined>,
+    progress: watch::Receiver<CheckProgress>,
 ) -> BoxStream<'static, Result<ExamineResponse, Status>> {
-    let every = tokio::time::interval(TOLD_EVERY);
-    futures::stream::unfold(Some((work, every)), move |state| {
-        let examined = examined.clone();
+    let ticker = tokio::time::interval(PROGRESS_INTERVAL);
+    futures::stream::unfold(Some((work, ticker)), move |state| {
+        let progress = progress.clone();
         async move {
-            let (mut work, mut every) = state?;
+            let (mut work, mut ticker) = state?;
             tokio::select! {
-                done = &mut work => Some((done, None)),
-                _ = every.tick() => {
-                    let now = *examined.borrow();
-                    Some((Ok(shown(now)), Some((work, every))))
+                result = &mut work => Some((result, None)),
+                _ = ticker.tick() => {
+                    let current = *progress.borrow();
+                    Some((Ok(progress_response(current)), Some((work, ticker))))
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! Tenant-filtered listing of project resources.
 //!
-//! What a caller may not read is not there: it is neither found nor listed nor counted.
+//! Resources that the caller may not read are hidden from lookups, listings and counts.
 
 use metadata_store::{MetadataStore as _, Record, StoreError, Token};
 use photon_projects::tenancy;
@@ -9,33 +9,33 @@ use crate::metadata::ServiceStore;
 
 pub(super) type Caller = tenancy::Caller<tenancy::Storage>;
 
-/// Reads the records of a page that are there for the caller. With them comes where the next page begins; nothing, if there
-/// is none.
+/// Reads a page of the records visible to the caller. Also returns the next page token, which is empty on the
+/// last page.
 pub(super) async fn page(
     store: &ServiceStore,
     prefix: &str,
     (limit, mut token): (usize, Option<Token>),
-    is_seen: impl Fn(&Record) -> Result<bool, StoreError>,
+    is_visible: impl Fn(&Record) -> Result<bool, StoreError>,
 ) -> Result<(Vec<Record>, String), StoreError> {
-    let mut seen: Vec<Record> = Vec::new();
+    let mut records: Vec<Record> = Vec::new();
     loop {
-        // One more than is shown, to know whether there is another page.
+        // Read one extra record to detect whether another page follows.
         let page = store.scan(prefix, limit + 1, token.as_ref()).await?;
         for record in page.records {
-            if !is_seen(&record)? {
+            if !is_visible(&record)? {
                 continue;
             }
-            match seen.last() {
-                Some(last) if seen.len() == limit => {
-                    let next = Token::behind(page.revision, &last.key).to_string();
-                    return Ok((seen, next));
+            match records.last() {
+                Some(last) if records.len() == limit => {
+                    let next = Token::after_key(page.revision, &last.key).to_string();
+                    return Ok((records, next));
                 }
-                _ => seen.push(record),
+                _ => records.push(record),
             }
         }
         token = page.next;
         if token.is_none() {
-            return Ok((seen, String::new()));
+            return Ok((records, String::new()));
         }
     }
 }

@@ -9,34 +9,39 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, owned::Caller, refused, store_failed};
-use crate::{commits::Refused, quotas::Quota};
+use super::{Api, commit_status, owned::Caller, store_status};
+use crate::{commits::CommitError, quotas::Quota};
 
 impl Api {
-    /// What a project has and may have now.
-    async fn held(&self, project: Project) -> Result<v1::Project, Status> {
-        let held = self.objects.quota_usage.of(&project.id).await.map_err(|error| store_failed(&error))?;
+    /// Returns a project's current usage and quotas.
+    async fn project_usage(&self, project: Project) -> Result<v1::Project, Status> {
+        let counts = self
+            .objects
+            .quota_usage
+            .project_usage(&project.id)
+            .await
+            .map_err(|error| store_status(&error))?;
         let quotas = &self.objects.commits.project_quotas;
-        let read = tokio::try_join!(quotas.quota(&project.id), quotas.used(&project.id));
-        let ((_, quota), used) = read.map_err(|error| store_failed(&error))?;
+        let result = tokio::try_join!(quotas.quota(&project.id), quotas.used(&project.id));
+        let ((_, quota), usage) = result.map_err(|error| store_status(&error))?;
         Ok(v1::Project {
-            bytes: used.bytes.try_into().unwrap_or(0),
-            objects: used.objects.try_into().unwrap_or(0),
+            bytes: usage.bytes.try_into().unwrap_or(0),
+            objects: usage.objects.try_into().unwrap_or(0),
             quota: (quota != Quota::default())
                 .then_some(v1::Quota { bytes: quota.bytes, objects: quota.objects }),
             id: project.id,
             name: project.name,
-            buckets: held.buckets.count,
-            buckets_max: held.buckets.limit(),
-            access_keys: held.access_keys.count,
-            access_keys_max: held.access_keys.limit(),
-            is_closed: held.is_closed,
+            buckets: counts.buckets.count,
+            buckets_max: counts.buckets.limit(),
+            access_keys: counts.access_keys.count,
+            access_keys_max: counts.access_keys.limit(),
+            is_closed: counts.is_closed,
         })
     }
 }
 
-/// Whether it is the id of a project that can be deleted, as it stands in records.
-fn is_id(text: &str) -> bool {
+/// Whether `text` is the ID of a deletable project, in its stored form.
+fn is_project_id(text: &str) -> bool {
     Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
@@ -48,7 +53,7 @@ impl Projects for Api {
     ) -> Result<Response<GetProjectResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.project(&caller, &request.into_inner().project).await?;
-        Ok(Response::new(GetProjectResponse { project: Some(self.held(project).await?) }))
+        Ok(Response::new(GetProjectResponse { project: Some(self.project_usage(project).await?) }))
     }
 
     async fn limit_project(
@@ -59,18 +64,18 @@ impl Projects for Api {
         let LimitProjectRequest { project, buckets_max, access_keys_max, bytes_max, objects_max } =
             request.into_inner();
         let project = self.project(&caller, &project).await?;
-        let limited = self.objects.quota_usage.limit(&project.id, buckets_max, access_keys_max).await;
-        limited.map_err(|error| refused(&error))?;
+        let result = self.objects.quota_usage.set_limits(&project.id, buckets_max, access_keys_max).await;
+        result.map_err(|error| commit_status(&error))?;
         let quota = Quota { bytes: bytes_max, objects: objects_max };
         self.objects
             .commits
             .project_quotas
             .set(&project.id, quota)
             .await
-            .map_err(|error| store_failed(&error))?;
+            .map_err(|error| store_status(&error))?;
         // The default record limit follows the quota.
-        self.objects.budgets.reload(&project.id).await.map_err(|error| store_failed(&error))?;
-        Ok(Response::new(LimitProjectResponse { project: Some(self.held(project).await?) }))
+        self.objects.budgets.reload(&project.id).await.map_err(|error| store_status(&error))?;
+        Ok(Response::new(LimitProjectResponse { project: Some(self.project_usage(project).await?) }))
     }
 
     async fn close_project(
@@ -79,21 +84,21 @@ impl Projects for Api {
     ) -> Result<Response<CloseProjectResponse>, Status> {
         Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
-        // The project is not looked up: whether this process knows it already makes no difference.
-        if !is_id(&id) || id == SYSTEM_PROJECT {
-            let words =
+        // The project is not looked up, because this process may not have seen it yet.
+        if !is_project_id(&id) || id == SYSTEM_PROJECT {
+            let message =
                 format!("id: {id:?} is not accepted; accepted: the id of a project other than default");
-            return Err(Status::invalid_argument(words));
+            return Err(Status::invalid_argument(message));
         }
         let quota_usage = &self.objects.quota_usage;
-        let closed = match is_trial {
-            true => match quota_usage.of(&id).await {
-                Ok(mut held) => held.close().map_err(Refused::from),
+        let result = match is_trial {
+            true => match quota_usage.project_usage(&id).await {
+                Ok(mut counts) => counts.close().map_err(CommitError::from),
                 Err(error) => Err(error.into()),
             },
             false => quota_usage.close(&id).await.map(drop),
         };
-        closed.map_err(|error| refused(&error))?;
+        result.map_err(|error| commit_status(&error))?;
         Ok(Response::new(CloseProjectResponse {}))
     }
 }

@@ -10,8 +10,8 @@ use tonic::Status;
 
 use super::{
     BucketsApi,
-    buckets::{failed, find},
-    store_failed,
+    buckets::{find, object_status},
+    store_status,
 };
 use crate::{
     catalog::Bucket,
@@ -52,8 +52,8 @@ impl BucketsApi {
         {
             return Err(Status::invalid_argument("a bucket cannot be replicated to itself"));
         }
-        let all = replication::list(&objects.store).await.map_err(|error| store_failed(&error))?;
-        if bucket.record.replication.is_none() && all.len() >= REPLICATIONS_MAX {
+        let replications = replication::list(&objects.store).await.map_err(|error| store_status(&error))?;
+        if bucket.record.replication.is_none() && replications.len() >= REPLICATIONS_MAX {
             return Err(Status::resource_exhausted(format!(
                 "at most {REPLICATIONS_MAX} buckets can be replicated"
             )));
@@ -62,12 +62,12 @@ impl BucketsApi {
         target.probe(&client).await.map_err(|error| {
             Status::failed_precondition(format!("could not list the target bucket: {}", chain(&error)))
         })?;
-        replication::start(objects, &bucket, target).await.map_err(|error| failed(&error))
+        replication::start(objects, &bucket, target).await.map_err(|error| object_status(&error))
     }
 
-    fn target(&self, given: ReplicationTarget, secret_key: &str) -> Result<Target, Status> {
-        let ReplicationTarget { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted } = given;
-        for (field, bytes, least, most) in [
+    fn target(&self, spec: ReplicationTarget, secret_key: &str) -> Result<Target, Status> {
+        let ReplicationTarget { endpoint, region, bucket, prefix, access_key, ca_pem, keeps_deleted } = spec;
+        for (field, bytes, min, max) in [
             ("target.endpoint", endpoint.len(), 1, 512),
             ("target.region", region.len(), 0, 64),
             ("target.bucket", bucket.len(), 1, 255),
@@ -76,9 +76,9 @@ impl BucketsApi {
             ("target.ca_pem", ca_pem.len(), 0, 64 << 10),
             ("secret_key", secret_key.len(), 1, 1_024),
         ] {
-            if !(least..=most).contains(&bytes) {
+            if !(min..=max).contains(&bytes) {
                 return Err(Status::invalid_argument(format!(
-                    "{field}: {bytes} bytes, expected {least} to {most}"
+                    "{field}: {bytes} bytes, expected {min} to {max}"
                 )));
             }
         }
@@ -101,13 +101,13 @@ impl BucketsApi {
         let addresses: BTreeSet<_> = view
             .disks
             .iter()
-            .filter(|(disk, _)| !self.disks.is_own(**disk))
-            .map(|(_, known)| Arc::clone(&known.address))
+            .filter(|(disk, _)| !self.disks.is_local(**disk))
+            .map(|(_, info)| Arc::clone(&info.address))
             .collect();
-        let older = addresses.into_iter().map(|address| async move {
+        let version_checks = addresses.into_iter().map(|address| async move {
             self.disks.peers().lacks_replication(&address).await.then_some(address)
         });
-        match join_all(older).await.into_iter().flatten().next() {
+        match join_all(version_checks).await.into_iter().flatten().next() {
             Some(address) => Err(Status::failed_precondition(format!(
                 "the node at {address} does not support replication; upgrade it first"
             ))),

@@ -7,13 +7,13 @@ use photon_runtime::{Action, Resource, authorize, errors::chain, principal};
 use time::{Duration, OffsetDateTime};
 use tonic::{Request, Response, Status};
 
-use super::{Api, store_failed};
+use super::{Api, store_status};
 use crate::catalog::KeyError;
 
-/// The service whose signatures others check.
+/// The only service for which signing keys are issued.
 const SERVICE: &str = "ec2";
-/// Signed links live for seven days, and clocks differ.
-const DAYS: std::ops::RangeInclusive<i64> = -8..=1;
+/// Presigned URLs last up to seven days. One more day on each side allows for clock skew.
+const VALID_DAY_OFFSETS: std::ops::RangeInclusive<i64> = -8..=1;
 
 impl Api {
     pub(super) async fn signing_key(
@@ -23,14 +23,14 @@ impl Api {
         authorize(principal(&request)?, Action::Read, &Resource::Signatures)?;
         let GetSigningKeyRequest { id, date, region, service } = request.into_inner();
         if service != SERVICE {
-            return Err(refused("service", &service, SERVICE));
+            return Err(invalid_field("service", &service, SERVICE));
         }
-        if !is_near(&date, OffsetDateTime::now_utc()) {
-            return Err(refused("date", &date, "a day of this week, such as 20130524"));
+        if !is_valid_signing_date(&date, OffsetDateTime::now_utc()) {
+            return Err(invalid_field("date", &date, "a day of this week, such as 20130524"));
         }
-        let found = self.objects.catalog.access_key(&id).await.map_err(|error| failed(&error))?;
+        let key = self.objects.catalog.access_key(&id).await.map_err(|error| key_status(&error))?;
         // Scoped keys and system keys have no rights in EC2.
-        let key = found
+        let key = key
             .filter(|key| key.scope.is_none() && key.owner.project != SYSTEM_PROJECT)
             .ok_or_else(|| Status::not_found(format!("there is no access key {id:?}")))?;
         Ok(Response::new(GetSigningKeyResponse {
@@ -41,20 +41,20 @@ impl Api {
     }
 }
 
-fn refused(field: &str, found: &str, accepted: &str) -> Status {
-    Status::invalid_argument(format!("{field}: {found:?} is not accepted; accepted: {accepted}"))
+fn invalid_field(field: &str, value: &str, accepted: &str) -> Status {
+    Status::invalid_argument(format!("{field}: {value:?} is not accepted; accepted: {accepted}"))
 }
 
-fn failed(error: &KeyError) -> Status {
+fn key_status(error: &KeyError) -> Status {
     match error {
-        KeyError::Store(error) => store_failed(error),
-        KeyError::Sealed { .. } => Status::internal(chain(error).to_string()),
+        KeyError::Store(error) => store_status(error),
+        KeyError::Decryption { .. } => Status::internal(chain(error).to_string()),
     }
 }
 
-/// Whether somebody can have signed something on that day that counts now.
-fn is_near(date: &str, now: OffsetDateTime) -> bool {
-    DAYS.filter_map(|days| now.checked_add(Duration::days(days))).any(|day| {
+/// Whether a signature from this date can still be valid.
+fn is_valid_signing_date(date: &str, now: OffsetDateTime) -> bool {
+    VALID_DAY_OFFSETS.filter_map(|days| now.checked_add(Duration::days(days))).any(|day| {
         let (year, month, day) = day.to_calendar_date();
         date == format!("{year:04}{:02}{day:02}", u8::from(month))
     })
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_for_days_on_which_a_request_can_have_been_signed() {
+    fn signing_date_must_be_recent() {
         let now = OffsetDateTime::from_unix_timestamp(1_709_210_096).unwrap();
         for (date, expected) in [
             ("20240229", true),
@@ -76,7 +76,7 @@ mod tests {
             ("2024-02-29", false),
             ("", false),
         ] {
-            assert_eq!(is_near(date, now), expected, "{date}");
+            assert_eq!(is_valid_signing_date(date, now), expected, "{date}");
         }
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{BucketsApi, ID_CHARS, SECRET_CHARS, buckets::failed, owned::Caller};
+use super::{BucketsApi, ID_CHARS, SECRET_CHARS, buckets::object_status, owned::Caller};
 use crate::system::{self, KEY_COMMENT, State};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -47,7 +47,7 @@ impl SystemApi {
             }
         });
         let result = receiver.await.map_err(|_closed| Status::unavailable("the process is shutting down"))?;
-        result.map_err(|error| failed(&error))
+        result.map_err(|error| object_status(&error))
     }
 }
 
@@ -62,10 +62,10 @@ impl SystemStorage for SystemApi {
         if !s3s::path::check_bucket_name(&request.bucket) {
             return Err(Status::invalid_argument("bucket: expected a valid S3 bucket name"));
         }
-        let has_own_format = request.access_key.starts_with("PK")
+        let is_native_key = request.access_key.starts_with("PK")
             && request.access_key.len() == ID_CHARS
             && request.secret_key.len() == SECRET_CHARS;
-        let state = match has_own_format {
+        let state = match is_native_key {
             true => {
                 timeout(RESPONSE_TIMEOUT, self.reconcile(request)).await.unwrap_or(Ok(State::Migrating))?
             }

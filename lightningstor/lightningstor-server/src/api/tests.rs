@@ -1,4 +1,4 @@
-//! Who gets what answer from a whole process: strangers, operators, and members of projects.
+//! Authorization tests against a running process, for unauthenticated callers, operators and project members.
 
 mod sessions;
 mod signing_keys;
@@ -38,7 +38,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A viewer and an editor of the first project, and an editor of another one.
 static MEMBERS: LazyLock<[(photon_runtime::Token, Principal); 3]> = LazyLock::new(|| {
     let member = |name: &str, project: &str, role| {
-        let (name, project) = (name.to_owned(), project.to_owned());
+        let name = name.to_owned();
+        let project = project.to_owned();
         (photon_runtime::Token::generate(), Principal::Member { name, project, role })
     };
     [
@@ -48,20 +49,21 @@ static MEMBERS: LazyLock<[(photon_runtime::Token, Principal); 3]> = LazyLock::ne
     ]
 });
 
-/// PlasmaVMC, which has a certificate elsewhere.
-static MACHINES: LazyLock<(photon_runtime::Token, Principal)> = LazyLock::new(|| {
-    let (service, node) = ("plasmavmc".to_owned(), "1".to_owned());
+/// PlasmaVMC's identity. In production it authenticates with a certificate.
+static PLASMAVMC: LazyLock<(photon_runtime::Token, Principal)> = LazyLock::new(|| {
+    let service = "plasmavmc".to_owned();
+    let node = "1".to_owned();
     (photon_runtime::Token::generate(), Principal::Service { service, node })
 });
 
-/// LightningSTOR that knows these callers, without a database that has them.
+/// LightningSTOR with these callers built in, so that no token database is needed.
 #[derive(Debug)]
 struct WithMembers;
 
 impl TokenSource for WithMembers {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let known = MEMBERS.iter().chain([&*MACHINES]).find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(known.map(|(_, principal)| principal.clone()))
+        let entry = MEMBERS.iter().chain([&*PLASMAVMC]).find(|(token, _)| token.sha256_hex() == sha256_hex);
+        Ok(entry.map(|(_, principal)| principal.clone()))
     }
 }
 
@@ -79,13 +81,14 @@ struct Node {
     process: Process,
     channel: Channel,
     admin: photon_runtime::Token,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let (folder, admin) = (TempDir::new().unwrap(), photon_runtime::Token::generate());
-        let path = |name: &str| folder.path().join(name);
+        let dir = TempDir::new().unwrap();
+        let admin = photon_runtime::Token::generate();
+        let path = |name: &str| dir.path().join(name);
         fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
         fs::write(path("sealing.toml"), add_sealing_key("", "tests").unwrap()).unwrap();
         let config = Config {
@@ -101,24 +104,24 @@ impl Node {
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
         timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _folder: folder }
+        Self { process, channel, admin, _dir: dir }
     }
 
     async fn stop(self) {
         let Self { process, channel, .. } = self;
-        // The process waits for whoever is connected.
+        // Shutdown waits for open connections.
         drop(channel);
         process.stop().await.unwrap();
     }
 
-    /// What a call without any words is answered with.
+    /// Returns the status code of a call with an empty request.
     async fn code(&self, path: &str, token: Option<&photon_runtime::Token>) -> Code {
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
-        let request = token.map_or_else(|| Request::new(()), |token| by(token, ()));
+        let request = token.map_or_else(|| Request::new(()), |token| with_token(token, ()));
         let codec = tonic_prost::ProstCodec::<(), ()>::default();
-        let answered = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        answered.err().map_or(Code::Ok, |status| status.code())
+        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
+        result.err().map_or(Code::Ok, |status| status.code())
     }
 
     fn keys(&self) -> AccessKeysClient<Channel> {
@@ -130,24 +133,25 @@ impl Node {
     }
 
     async fn create(&self, token: &photon_runtime::Token, project: &str) -> Result<AccessKey, Status> {
-        let wanted = CreateAccessKeyRequest { project: project.to_owned(), ..Default::default() };
-        Ok(self.keys().create_access_key(by(token, wanted)).await?.into_inner().key.unwrap())
+        let request = CreateAccessKeyRequest { project: project.to_owned(), ..Default::default() };
+        Ok(self.keys().create_access_key(with_token(token, request)).await?.into_inner().key.unwrap())
     }
 
-    /// Makes a key that may only read.
+    /// Creates a read-only key.
     async fn create_reader(&self, token: &photon_runtime::Token) -> Result<AccessKey, Status> {
-        let wanted = CreateAccessKeyRequest { is_read_only: true, ..Default::default() };
-        Ok(self.keys().create_access_key(by(token, wanted)).await?.into_inner().key.unwrap())
+        let request = CreateAccessKeyRequest { is_read_only: true, ..Default::default() };
+        Ok(self.keys().create_access_key(with_token(token, request)).await?.into_inner().key.unwrap())
     }
 
     /// The access keys that a caller sees.
-    async fn listed(&self, token: &photon_runtime::Token) -> Vec<String> {
-        let listed = self.keys().list_access_keys(by(token, ListAccessKeysRequest::default())).await;
-        listed.unwrap().into_inner().keys.into_iter().map(|key| key.id).collect()
+    async fn list_key_ids(&self, token: &photon_runtime::Token) -> Vec<String> {
+        let response =
+            self.keys().list_access_keys(with_token(token, ListAccessKeysRequest::default())).await;
+        response.unwrap().into_inner().keys.into_iter().map(|key| key.id).collect()
     }
 }
 
-fn by<T>(token: &photon_runtime::Token, message: T) -> Request<T> {
+fn with_token<T>(token: &photon_runtime::Token, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
@@ -155,7 +159,7 @@ fn by<T>(token: &photon_runtime::Token, message: T) -> Request<T> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_reads() {
+async fn rpcs_require_authentication_and_viewers_only_read() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
@@ -163,11 +167,11 @@ async fn every_call_is_refused_to_strangers_and_to_viewers_all_but_reads() {
     for rpc in rpcs {
         let path = rpc.path();
         assert_eq!(node.code(&path, None).await, Code::Unauthenticated, "{path}");
-        let stranger = photon_runtime::Token::generate();
-        assert_eq!(node.code(&path, Some(&stranger)).await, Code::Unauthenticated, "{path}");
+        let unknown_token = photon_runtime::Token::generate();
+        assert_eq!(node.code(&path, Some(&unknown_token)).await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListAccessKeys" | "ListBuckets" | "GetProject" | "GetBudget" => Code::Ok,
-            // It could be one that they have made to read.
+            // Viewers may delete their own read-only keys, so the key is looked up first.
             "DeleteAccessKey" => Code::NotFound,
             _ => Code::PermissionDenied,
         };
@@ -189,99 +193,101 @@ async fn only_operators_choose_replication_targets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_of_a_project_are_there_for_its_members_and_for_operators() {
+async fn keys_are_visible_only_to_members_and_operators() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
     let key = node.create(editor, "").await.unwrap();
     assert_eq!((key.project.as_str(), key.project_name.as_str()), ("default", "default"));
     assert_eq!(key.arn, format!("arn:aws:iam::100000000001:user/{}", key.id));
     for token in [viewer, editor, &node.admin] {
-        assert_eq!(node.listed(token).await, [key.id.as_str()]);
+        assert_eq!(node.list_key_ids(token).await, [key.id.as_str()]);
     }
-    assert!(node.listed(other).await.is_empty());
-    let delete = |token| by(token, DeleteAccessKeyRequest { id: key.id.clone() });
-    let hidden = [
+    assert!(node.list_key_ids(other).await.is_empty());
+    let delete = |token| with_token(token, DeleteAccessKeyRequest { id: key.id.clone() });
+    let errors = [
         node.create(other, "default").await.err(),
         node.keys().delete_access_key(delete(other)).await.err(),
         node.create(&node.admin, "no-such-project").await.err(),
     ];
-    assert_eq!(hidden.map(|error| error.map(|status| status.code())), [Some(Code::NotFound); 3]);
-    let refused = node.keys().delete_access_key(delete(viewer)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
+    assert_eq!(errors.map(|error| error.map(|status| status.code())), [Some(Code::NotFound); 3]);
+    let status = node.keys().delete_access_key(delete(viewer)).await.unwrap_err();
+    assert_eq!(status.code(), Code::PermissionDenied);
     node.keys().delete_access_key(delete(editor)).await.unwrap();
-    assert!(node.listed(&node.admin).await.is_empty());
-    let buckets = BucketsClient::new(node.channel.clone()).list_buckets(by(other, Default::default())).await;
+    assert!(node.list_key_ids(&node.admin).await.is_empty());
+    let buckets =
+        BucketsClient::new(node.channel.clone()).list_buckets(with_token(other, Default::default())).await;
     assert!(buckets.unwrap().into_inner().buckets.is_empty());
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn viewers_make_keys_to_read_and_delete_no_others() {
+async fn viewers_manage_only_their_own_read_only_keys() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
-    let (own, of_editor) =
-        (node.create_reader(viewer).await.unwrap(), node.create_reader(editor).await.unwrap());
-    assert_eq!(own.project, "default");
+    let viewer_key = node.create_reader(viewer).await.unwrap();
+    let editor_key = node.create_reader(editor).await.unwrap();
+    assert_eq!(viewer_key.project, "default");
     let writer = node.create(editor, "").await.unwrap();
-    assert!(own.is_read_only && of_editor.is_read_only && !writer.is_read_only);
+    assert!(viewer_key.is_read_only && editor_key.is_read_only && !writer.is_read_only);
     for (token, key, expected) in [
-        (other, &own, Err(Code::NotFound)),
-        (viewer, &of_editor, Err(Code::PermissionDenied)),
-        (viewer, &own, Ok(())),
-        (editor, &of_editor, Ok(())),
+        (other, &viewer_key, Err(Code::NotFound)),
+        (viewer, &editor_key, Err(Code::PermissionDenied)),
+        (viewer, &viewer_key, Ok(())),
+        (editor, &editor_key, Ok(())),
         (editor, &writer, Ok(())),
     ] {
-        let request = by(token, DeleteAccessKeyRequest { id: key.id.clone() });
-        let deleted = node.keys().delete_access_key(request).await;
-        assert_eq!(deleted.map(drop).map_err(|status| status.code()), expected);
+        let request = with_token(token, DeleteAccessKeyRequest { id: key.id.clone() });
+        let result = node.keys().delete_access_key(request).await;
+        assert_eq!(result.map(drop).map_err(|status| status.code()), expected);
     }
-    assert!(node.listed(&node.admin).await.is_empty());
+    assert!(node.list_key_ids(&node.admin).await.is_empty());
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn project_has_so_many_keys_as_an_operator_lets_it_have() {
+async fn access_key_quota_is_enforced() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), _] = &*MEMBERS;
-    let limit = |token, most| {
-        let limits = LimitProjectRequest { access_keys_max: Some(most), ..LimitProjectRequest::default() };
-        by(token, limits)
+    let limit = |token, max| {
+        let limits = LimitProjectRequest { access_keys_max: Some(max), ..LimitProjectRequest::default() };
+        with_token(token, limits)
     };
-    let refused = node.projects().limit_project(limit(editor, 5)).await.unwrap_err();
-    assert_eq!(refused.code(), Code::PermissionDenied);
+    let status = node.projects().limit_project(limit(editor, 5)).await.unwrap_err();
+    assert_eq!(status.code(), Code::PermissionDenied);
     node.projects().limit_project(limit(&node.admin, 1)).await.unwrap();
     node.create(editor, "").await.unwrap();
-    let refused = node.create(editor, "").await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    let status = node.create(editor, "").await.unwrap_err();
+    assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(
-        refused.message().starts_with("quota exceeded: the project may have 1 access key, and has 1;"),
-        "{refused}"
+        status.message().starts_with("quota exceeded: the project may have 1 access key, and has 1;"),
+        "{status}"
     );
-    let shown = node.projects().get_project(by(viewer, GetProjectRequest::default())).await.unwrap();
-    let shown = shown.into_inner().project.unwrap();
-    assert_eq!((shown.name.as_str(), shown.buckets, shown.buckets_max), ("default", 0, 1_000));
-    assert_eq!((shown.access_keys, shown.access_keys_max), (1, 1));
+    let response =
+        node.projects().get_project(with_token(viewer, GetProjectRequest::default())).await.unwrap();
+    let project = response.into_inner().project.unwrap();
+    assert_eq!((project.name.as_str(), project.buckets, project.buckets_max), ("default", 0, 1_000));
+    assert_eq!((project.access_keys, project.access_keys_max), (1, 1));
     node.projects().limit_project(limit(&node.admin, 11)).await.unwrap();
     for _ in 0..2 {
         node.create_reader(editor).await.unwrap();
     }
-    let own = [node.create_reader(viewer).await.unwrap(), node.create_reader(viewer).await.unwrap()];
-    let refused = node.create_reader(viewer).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    let viewer_keys = [node.create_reader(viewer).await.unwrap(), node.create_reader(viewer).await.unwrap()];
+    let status = node.create_reader(viewer).await.unwrap_err();
+    assert_eq!(status.code(), Code::ResourceExhausted);
     assert!(
-        refused.message().starts_with("viewers may have 2 of the project's access keys, and have 2;"),
-        "{refused}"
+        status.message().starts_with("viewers may have 2 of the project's access keys, and have 2;"),
+        "{status}"
     );
     node.create_reader(editor).await.unwrap();
-    for AccessKey { id, .. } in own {
-        node.keys().delete_access_key(by(viewer, DeleteAccessKeyRequest { id })).await.unwrap();
+    for AccessKey { id, .. } in viewer_keys {
+        node.keys().delete_access_key(with_token(viewer, DeleteAccessKeyRequest { id })).await.unwrap();
     }
     node.create_reader(viewer).await.unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_an_id_says_which_project_is_closed() {
+async fn close_project_requires_canonical_id() {
     let node = Node::start().await;
     let id = Uuid::now_v7();
     for (id, code) in [
@@ -291,27 +297,28 @@ async fn only_an_id_says_which_project_is_closed() {
         (id.simple().to_string(), Code::Ok),
     ] {
         for is_trial in [true, false] {
-            let close = by(&node.admin, CloseProjectRequest { id: id.clone(), is_trial });
-            let closed = node.projects().close_project(close).await;
-            assert_eq!(closed.err().map_or(Code::Ok, |status| status.code()), code, "{id}");
+            let close = with_token(&node.admin, CloseProjectRequest { id: id.clone(), is_trial });
+            let result = node.projects().close_project(close).await;
+            assert_eq!(result.err().map_or(Code::Ok, |status| status.code()), code, "{id}");
         }
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_have_what_is_seen_and_do_not_tell_of_the_rest() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn pagination_skips_hidden_records() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
     for number in 0..9 {
         let key = keys::access_key(&number.to_string());
         store.create(&key, Bytes::from_static(b"{}")).await.unwrap();
     }
-    let (mut pages, mut token) = (Vec::new(), None);
+    let mut pages = Vec::new();
+    let mut token = None;
     loop {
-        let is_seen = |record: &Record| Ok(record.key.ends_with(['1', '4', '6']));
-        let (records, next) = owned::page(&store, keys::ACCESS_KEYS, (1, token), is_seen).await.unwrap();
+        let is_visible = |record: &Record| Ok(record.key.ends_with(['1', '4', '6']));
+        let (records, next) = owned::page(&store, keys::ACCESS_KEYS, (1, token), is_visible).await.unwrap();
         pages.push(records.into_iter().map(|record| record.key).collect::<Vec<_>>());
         if next.is_empty() {
             break;

@@ -1,4 +1,4 @@
-//! Restores shards that are not where they should be.
+//! Recovers shards that are missing from their assigned disks.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -11,77 +11,81 @@ use super::{BlockError, Blocks};
 use crate::shards::ShardId;
 
 impl Blocks {
-    /// A whole shard, for a disk that lacks it.
-    pub(crate) async fn whole_shard(
+    /// Reads or reconstructs a whole shard, without using the copy on `excluded_disk`.
+    pub(crate) async fn read_whole_shard(
         &self,
         shard: ShardId,
-        lacking: Option<DiskId>,
+        excluded_disk: Option<DiskId>,
     ) -> Result<Bytes, BlockError> {
-        for disk in self.holders(shard).into_iter().filter(|disk| Some(*disk) != lacking) {
+        for disk in self.holders(shard).into_iter().filter(|disk| Some(*disk) != excluded_disk) {
             if let Ok(data) = self.disks.read(disk, shard.on_disk(), 0..usize::MAX).await {
                 return Ok(data);
             }
         }
-        self.restore(shard, 0..usize::MAX, lacking).await
+        self.restore(shard, 0..usize::MAX, excluded_disk).await
     }
 
-    /// The whole block that a shard is of, with the zeros that fill up its last part.
-    pub(crate) async fn whole_block(&self, of: ShardId) -> Result<Bytes, BlockError> {
-        let parts = (0..).take(of.code.parts()).map(|shard| self.whole_shard(ShardId { shard, ..of }, None));
+    /// Reads the whole block that a shard belongs to, including the zero padding of its last data shard.
+    pub(crate) async fn read_whole_block(&self, id: ShardId) -> Result<Bytes, BlockError> {
+        let parts = (0..)
+            .take(id.code.data_shards())
+            .map(|shard| self.read_whole_shard(ShardId { shard, ..id }, None));
         match try_join_all(parts).await {
             Ok(parts) => Ok(parts.concat().into()),
-            Err(_) => self.whole_shard(of.as_copy(), None).await,
+            Err(_) => self.read_whole_shard(id.as_copy(), None).await,
         }
     }
 
-    /// Makes a part of a shard that no holder has: of others, or of what any disk still has of it.
+    /// Recovers a range of a shard that no assigned disk has, from the other shards or from a leftover copy
+    /// on any disk.
     pub(super) async fn restore(
         &self,
-        wanted: ShardId,
+        target: ShardId,
         part: Range<usize>,
-        lacking: Option<DiskId>,
+        excluded_disk: Option<DiskId>,
     ) -> Result<Bytes, BlockError> {
-        let slots = if wanted.code == ErasureCode::Copies { 0 } else { wanted.code.slots() };
-        let others = (0..).take(slots).map(|shard| ShardId { shard, ..wanted });
-        let others: Vec<_> = others.filter(|shard| *shard != wanted).collect();
-        // First where the map says, then wherever there is a disk.
-        let mut near = Vec::new();
+        let slots = if target.code == ErasureCode::Copies { 0 } else { target.code.slots() };
+        let others = (0..).take(slots).map(|shard| ShardId { shard, ..target });
+        let others: Vec<_> = others.filter(|shard| *shard != target).collect();
+        // Try the disks in the placement map first, then every disk.
+        let mut assigned_sources = Vec::new();
         for shard in &others {
-            near.extend(self.holders(*shard).into_iter().map(|disk| (*shard, disk)));
+            assigned_sources.extend(self.holders(*shard).into_iter().map(|disk| (*shard, disk)));
         }
-        if let Some(restored) = self.gather(wanted, near, &part).await? {
-            return Ok(restored);
+        if let Some(data) = self.gather(target, assigned_sources, &part).await? {
+            return Ok(data);
         }
-        let mut everywhere = Vec::new();
-        for disk in self.disks.cluster().view().with_data() {
+        let mut all_sources = Vec::new();
+        for disk in self.disks.cluster().view().readable_disks() {
             // The disk that lacks this shard may have another one from an earlier slot.
-            let itself = (Some(disk) != lacking).then_some(&wanted);
-            everywhere.extend(others.iter().chain(itself).map(|shard| (*shard, disk)));
+            let target_shard = (Some(disk) != excluded_disk).then_some(&target);
+            all_sources.extend(others.iter().chain(target_shard).map(|shard| (*shard, disk)));
         }
-        let restored = self.gather(wanted, everywhere, &part).await?;
-        restored.ok_or(BlockError::Lost { data: wanted.data, number: wanted.number })
+        let data = self.gather(target, all_sources, &part).await?;
+        data.ok_or(BlockError::Lost { data: target.data, number: target.number })
     }
 
-    /// Asks disks for shards until there are enough of them; `None`: there are not.
+    /// Reads from `sources` until the target shard is found or can be reconstructed. Returns `None` if too
+    /// few shards are readable.
     async fn gather(
         &self,
-        wanted: ShardId,
-        asked: Vec<(ShardId, DiskId)>,
+        target: ShardId,
+        sources: Vec<(ShardId, DiskId)>,
         part: &Range<usize>,
     ) -> Result<Option<Bytes>, BlockError> {
         let read =
             async |shard: ShardId, disk| (shard, self.disks.read(disk, shard.on_disk(), part.clone()).await);
         let mut reads: FuturesUnordered<_> =
-            asked.into_iter().map(|(shard, disk)| read(shard, disk)).collect();
-        let mut there: BTreeMap<u8, Bytes> = BTreeMap::new();
-        while let Some((shard, read)) = reads.next().await {
-            let Ok(read) = read else { continue };
-            if shard == wanted {
-                return Ok(Some(read));
+            sources.into_iter().map(|(shard, disk)| read(shard, disk)).collect();
+        let mut shards: BTreeMap<u8, Bytes> = BTreeMap::new();
+        while let Some((shard, result)) = reads.next().await {
+            let Ok(data) = result else { continue };
+            if shard == target {
+                return Ok(Some(data));
             }
-            there.insert(shard.shard, read);
-            if there.len() == wanted.code.parts() {
-                return Ok(Some(wanted.code.restore(&there, wanted.shard)?));
+            shards.insert(shard.shard, data);
+            if shards.len() == target.code.data_shards() {
+                return Ok(Some(target.code.reconstruct(&shards, target.shard)?));
             }
         }
         Ok(None)

@@ -1,8 +1,8 @@
 //! When the default budgets apply in an upgraded cloud.
 //!
-//! They wait for the feature gate. Its opening is stored, because the gate of a restarted process stays closed
-//! while any node is down. Past concurrency is unknown, so a project with a bucket from version 0.2 has no
-//! request limit until the operator sets one.
+//! They wait for the feature gate. Its opening is stored, because the gate of a restarted process stays
+//! closed while any node is down. Past concurrency is unknown, so a project with a bucket from version 0.2
+//! has no request limit until the operator sets one.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

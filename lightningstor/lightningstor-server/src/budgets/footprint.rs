@@ -1,6 +1,7 @@
 //! The space that records take in the metadata store.
 //!
-//! A record stores its own charge, and its deletion refunds exactly that. Records of earlier releases have none.
+//! A record stores its own charge, and its deletion refunds exactly that. Records of earlier releases have
+//! none.
 
 use std::ops::{Add, AddAssign, Neg};
 
@@ -26,7 +27,7 @@ pub(crate) fn charge_for(bytes: usize) -> u32 {
 
 impl Footprint {
     /// The footprint of one record.
-    pub(crate) fn of(charged_bytes: u32) -> Self {
+    pub(crate) fn from_charge(charged_bytes: u32) -> Self {
         Self { records: i64::from(charged_bytes > 0), bytes: i64::from(charged_bytes) }
     }
 
@@ -63,7 +64,7 @@ impl Neg for Footprint {
 
 impl Head {
     /// Sets the charge for storing this head under `key`. Locking an object does not change it.
-    pub(crate) fn charged(mut self, key: &str) -> Self {
+    pub(crate) fn with_charge(mut self, key: &str) -> Self {
         let lock = self.details.lock.take();
         self.details.charged_bytes = 0;
         self.details.charged_bytes = charge_for(key.len() + self.details.encoded_len() + self.inline.len());
@@ -72,6 +73,6 @@ impl Head {
     }
 
     pub(crate) fn footprint(&self) -> Footprint {
-        Footprint::of(self.details.charged_bytes)
+        Footprint::from_charge(self.details.charged_bytes)
     }
 }

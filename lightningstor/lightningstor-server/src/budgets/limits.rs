@@ -94,7 +94,8 @@ impl Limits {
         }
     }
 
-    /// Fills in the metadata limits. An object quota implies a delete marker per object, and parts for all bytes.
+    /// Fills in the metadata limits. An object quota implies a delete marker per object, and parts for all
+    /// bytes.
     pub(super) fn with_defaults(mut self, defaults: Defaults, quota: Quota) -> Self {
         let parts = quota.bytes.map_or_else(|| PART_NUMBER_MAX.into(), |bytes| bytes / PART_BYTES_MIN);
         let implied = |objects: u64| objects.saturating_mul(2).saturating_add(parts + SPARE_RECORDS);
@@ -124,7 +125,7 @@ impl Limits {
     ) -> Result<(), BudgetError> {
         let days = match self.retention_days {
             Some(days) => days,
-            // An operator can bypass it.
+            // An operator can bypass governance retention.
             None if lock.mode() == Mode::Governance => return Ok(()),
             None if bucket.has_retention_limit => DEFAULT_RETENTION_DAYS,
             None => LEGACY_RETENTION_DAYS,

@@ -1,4 +1,4 @@
-//! An access key, as requests are checked with it.
+//! A decrypted access key for verifying requests.
 
 use std::{
     collections::HashMap,
@@ -10,20 +10,20 @@ use photon_runtime::Secret;
 
 use crate::metadata::records::{KeyScope, Owner};
 
-/// Days for which signing keys are kept. Links live for seven.
+/// The number of daily signing keys to cache. Presigned URLs last up to seven days.
 const DAYS_MAX: usize = 8;
 
-/// Whose an access key is, what it may do, and what it signs with.
+/// An access key's owner, permissions and secret.
 #[derive(Debug)]
 pub(crate) struct AccessKey {
     pub(crate) owner: Arc<Owner>,
     pub(crate) is_read_only: bool,
     pub(crate) scope: Option<Arc<KeyScope>>,
-    /// It belongs to an operator's session.
+    /// Whether the key belongs to an operator's session.
     pub(crate) is_operator: bool,
     secret: Secret,
-    /// What was derived from the secret, each for one day.
-    signing: Mutex<HashMap<Scope, SigningKey>>,
+    /// Cached keys derived from the secret, one per credential scope.
+    signing_keys: Mutex<HashMap<Scope, SigningKey>>,
 }
 
 impl AccessKey {
@@ -34,25 +34,25 @@ impl AccessKey {
             is_operator: false,
             secret,
             scope: scope.map(Arc::new),
-            signing: Mutex::default(),
+            signing_keys: Mutex::default(),
         }
     }
 
-    /// What signs requests of a scope.
+    /// Returns the signing key for a credential scope.
     pub(crate) fn signing_key(&self, scope: &Scope) -> SigningKey {
-        let mut known = self.signing.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(key) = known.get(scope) {
+        let mut cache = self.signing_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(key) = cache.get(scope) {
             return key.clone();
         }
-        if known.len() >= DAYS_MAX {
-            known.clear();
+        if cache.len() >= DAYS_MAX {
+            cache.clear();
         }
         let key = SigningKey::derive(self.secret.expose(), scope);
-        known.insert(scope.clone(), key.clone());
+        cache.insert(scope.clone(), key.clone());
         key
     }
 
-    /// The same as bytes, for another service that checks signatures.
+    /// Returns the signing key as bytes, for another service that verifies signatures.
     pub(crate) fn signing_bytes(&self, scope: &Scope) -> [u8; 32] {
         SigningKey::derive_bytes(self.secret.expose(), scope)
     }
@@ -63,12 +63,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn signing_keys_are_kept_for_some_days_and_never_shown() {
+    fn signing_key_cache_is_bounded_and_debug_hides_secret() {
         let key = AccessKey::new("default".into(), false, None, Secret::new("hunter2"));
         for day in 10..30 {
-            let (region, service) = ("us-east-1".to_owned(), "s3".to_owned());
+            let region = "us-east-1".to_owned();
+            let service = "s3".to_owned();
             key.signing_key(&Scope { date: format!("201305{day}"), region, service });
-            assert!(key.signing.lock().unwrap().len() <= DAYS_MAX, "{day}");
+            assert!(key.signing_keys.lock().unwrap().len() <= DAYS_MAX, "{day}");
         }
         assert!(!format!("{key:?}").contains("hunter2"), "{key:?}");
     }

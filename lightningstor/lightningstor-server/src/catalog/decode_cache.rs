@@ -7,52 +7,55 @@ use std::{
 
 use metadata_store::{Record, Version};
 
-/// Bytes of records that are read before all that is kept of them is forgotten.
+/// The cache is cleared after decoding this many bytes of records.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Readings of records.
 #[derive(Debug)]
-pub(super) struct DecodeCache<T>(Mutex<Known<T>>);
+pub(super) struct DecodeCache<T>(Mutex<CacheState<T>>);
 
 #[derive(Debug)]
-struct Known<T> {
-    /// By the records' keys, with their versions.
-    readings: HashMap<String, (Version, T)>,
-    /// Of the records that were read, also of those that have changed since.
+struct CacheState<T> {
+    /// Decoded values and their versions, by record key.
+    entries: HashMap<String, (Version, T)>,
+    /// The total size of the decoded records, including superseded versions.
     bytes: usize,
 }
 
 impl<T> Default for DecodeCache<T> {
     fn default() -> Self {
-        Self(Mutex::new(Known { readings: HashMap::new(), bytes: 0 }))
+        Self(Mutex::new(CacheState { entries: HashMap::new(), bytes: 0 }))
     }
 }
 
 impl<T: Clone> DecodeCache<T> {
-    /// What a record says, which `read` finds out if it is not known.
-    pub(super) fn of<E>(&self, record: &Record, read: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
-        if let Some((version, reading)) = self.known().readings.get(&record.key)
+    /// Returns the cached value for this version of the record, or calls `decode`.
+    pub(super) fn get_or_decode<E>(
+        &self,
+        record: &Record,
+        decode: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
+        if let Some((version, value)) = self.state().entries.get(&record.key)
             && *version == record.version
         {
-            return Ok(reading.clone());
+            return Ok(value.clone());
         }
-        let reading = read()?;
-        let mut known = self.known();
-        known.bytes += record.value.len();
-        if known.bytes > BYTES_MAX {
-            known.readings.clear();
-            known.bytes = record.value.len();
+        let value = decode()?;
+        let mut state = self.state();
+        state.bytes += record.value.len();
+        if state.bytes > BYTES_MAX {
+            state.entries.clear();
+            state.bytes = record.value.len();
         }
-        known.readings.insert(record.key.clone(), (record.version, reading.clone()));
-        Ok(reading)
+        state.entries.insert(record.key.clone(), (record.version, value.clone()));
+        Ok(value)
     }
 
-    /// Forgets a record that is gone.
+    /// Evicts a deleted record.
     pub(super) fn forget(&self, key: &str) {
-        self.known().readings.remove(key);
+        self.state().entries.remove(key);
     }
 
-    fn known(&self) -> MutexGuard<'_, Known<T>> {
+    fn state(&self) -> MutexGuard<'_, CacheState<T>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -70,27 +73,28 @@ mod tests {
     }
 
     #[test]
-    fn record_is_read_again_only_when_it_has_changed_or_was_gone() {
-        let (readings, mut reads) = (DecodeCache::default(), 0);
+    fn record_is_decoded_again_only_after_change_or_eviction() {
+        let cache = DecodeCache::default();
+        let mut reads = 0;
         let mut read = |version| {
             let read = || {
                 reads += 1;
                 Ok::<_, Infallible>(reads)
             };
-            readings.of(&record("a", version, 1), read).unwrap()
+            cache.get_or_decode(&record("a", version, 1), read).unwrap()
         };
         assert_eq!([read(1), read(1), read(2), read(2), read(1)], [1, 1, 2, 2, 3]);
-        readings.forget("a");
+        cache.forget("a");
         assert_eq!(read(1), 4);
     }
 
     #[test]
-    fn readings_are_bounded_by_the_size_of_their_records() {
-        let readings = DecodeCache::default();
+    fn cache_is_bounded_by_record_size() {
+        let cache = DecodeCache::default();
         for number in 0..40 {
             let record = record(&number.to_string(), 1, 1 << 20);
-            readings.of(&record, || Ok::<_, Infallible>(number)).unwrap();
-            assert!(readings.known().readings.len() <= 16, "{number}");
+            cache.get_or_decode(&record, || Ok::<_, Infallible>(number)).unwrap();
+            assert!(cache.state().entries.len() <= 16, "{number}");
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Registers this process's disks in the cluster.
 //!
-//! A disk that was here and is not any more may only be unmounted. What is written to the empty folder in its place would be gone
-//! once it is back. So no new disk is taken until somebody has said that the missing one will not come back.
+//! A missing disk may only be unmounted, and data written to its empty mount point would be hidden once it is
+//! mounted again. New disks are therefore not registered until an operator removes the missing one.
 //!
-//! A disk that has failed is no reason for the others to stop. The cluster is told, and has others get what it has. Once it is mended and
-//! its process was restarted, it comes back like one that was away.
+//! A failed disk does not stop the others. It is reported, and the cluster rebuilds its data elsewhere. After
+//! a repair and a restart, it rejoins like a disk that was offline.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,33 +23,32 @@ use crate::{
     },
 };
 
-/// Between two attempts.
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Where this process is.
+/// The address and zone of this process.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OwnPlace {
-    /// Where the others reach it.
+pub(crate) struct NodeLocation {
+    /// The address that peers connect to.
     pub(crate) address: Arc<str>,
     pub(crate) zone: String,
 }
 
-/// Disks on their way into the cluster.
+/// Keeps this process's disks registered in the cluster.
 #[derive(Debug)]
-pub(crate) struct Joining {
+pub(crate) struct DiskRegistrar {
     pub(crate) store: ServiceStore,
     pub(crate) cluster: Cluster,
     pub(crate) disks: Vec<LocalDisk>,
-    /// Why other disks of this process could not be opened.
-    pub(crate) unopened: Vec<String>,
-    pub(crate) place: OwnPlace,
-    /// Told when the process that acts has reached this one.
-    pub(crate) reached: Arc<Notify>,
+    /// The errors of local disks that could not be opened.
+    pub(crate) open_errors: Vec<String>,
+    pub(crate) location: NodeLocation,
+    /// Notified whenever the leader contacts this process.
+    pub(crate) leader_contact: Arc<Notify>,
 }
 
-impl Joining {
-    /// Sees to it that all disks are the cluster's, and are so again if they were taken for away. The condition says what is in the
-    /// way.
+impl DiskRegistrar {
+    /// Registers the disks, and registers them again after they are marked offline. Reports problems through
+    /// `condition`.
     pub(crate) async fn run(self, condition: &Condition) {
         loop {
             match self.join().await {
@@ -57,11 +56,11 @@ impl Joining {
                     if !self.cluster.view().is_placed() {
                         condition.not_ready("waiting for the initial data placement");
                     }
-                    // It fails only when the process ends.
+                    // The wait fails only at shutdown.
                     drop(self.cluster.views().wait_for(|view| view.is_placed()).await);
-                    let failed = self.failed(&missing);
-                    self.tell(&failed, condition);
-                    self.until_news(&failed).await;
+                    let failed = self.failed_disks(&missing);
+                    self.report_health(&failed, condition);
+                    self.wait_for_disk_change(&failed).await;
                     continue;
                 }
                 Err(error) => {
@@ -69,41 +68,49 @@ impl Joining {
                     condition.not_ready(chain(&error).to_string());
                 }
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    /// The disks of this process that have failed, and why. Those that could not be opened are among the missing ones.
-    fn failed(&self, missing: &[DiskId]) -> Vec<(DiskId, String)> {
+    /// Returns the failed local disks and the reasons. `missing` includes those that could not be opened.
+    fn failed_disks(&self, missing: &[DiskId]) -> Vec<(DiskId, String)> {
         let view = self.cluster.view();
         let failed = self.disks.iter().filter_map(|disk| Some((disk.id(), disk.failure()?)));
         let failed = failed.filter(|(disk, _)| view.disks.contains_key(disk));
-        failed.chain(missing.iter().map(|disk| (*disk, self.unopened.join("; ")))).collect()
+        failed.chain(missing.iter().map(|disk| (*disk, self.open_errors.join("; ")))).collect()
     }
 
-    /// Says what has to be done about disks that have failed. The process is ready as long as any disk takes data.
-    fn tell(&self, failed: &[(DiskId, String)], condition: &Condition) {
-        let words = match (failed, &self.unopened[..]) {
-            ([(disk, why), ..], _) if why.is_empty() => format!(
+    /// Reports failed disks and the remedy. The process stays ready while any disk accepts data.
+    fn report_health(&self, failed: &[(DiskId, String)], condition: &Condition) {
+        let message = match (failed, &self.open_errors[..]) {
+            ([(disk, reason), ..], _) if reason.is_empty() => format!(
                 "disk {disk} is missing; mount it and restart, or, if it is permanently lost: photon storage disk remove {disk}"
             ),
-            ([(disk, why), ..], _) => format!("disk {disk} has failed: {why}; {}", what_to_do(*disk)),
-            ([], [why, ..]) => format!("a disk cannot be opened: {why}; repair or replace it, and restart"),
+            ([(disk, reason), ..], _) => {
+                format!("disk {disk} has failed: {reason}; {}", failed_disk_advice(*disk))
+            }
+            ([], [reason, ..]) => {
+                format!("a disk cannot be opened: {reason}; repair or replace it, and restart")
+            }
             ([], []) => return condition.ok(),
         };
         let view = self.cluster.view();
         let takes_data =
             |disk: DiskId| !view.has_failed(disk) && !failed.iter().any(|(failed, _)| *failed == disk);
-        if view.used().any(takes_data) { condition.ok_with(words) } else { condition.not_ready(words) }
+        if view.active_disks().any(takes_data) {
+            condition.ok_with(message)
+        } else {
+            condition.not_ready(message)
+        }
     }
 
-    /// Waits until a disk is taken for away although the process that says so reaches this one again, until one fails, or until one of
-    /// those that have failed is removed.
-    async fn until_news(&self, failed: &[(DiskId, String)]) {
+    /// Waits until a healthy local disk is marked offline or failed although the leader reaches this process,
+    /// a disk fails, or a failed disk is removed.
+    async fn wait_for_disk_change(&self, failed: &[(DiskId, String)]) {
         loop {
-            self.reached.notified().await;
+            self.leader_contact.notified().await;
             let view = self.cluster.view();
-            let is_news = |disk: &LocalDisk| {
+            let has_changed = |disk: &LocalDisk| {
                 let Some(KnownDisk { record, .. }) = view.disks.get(&disk.id()) else { return false };
                 match disk.failure() {
                     Some(_) => record.failure.is_none(),
@@ -111,29 +118,31 @@ impl Joining {
                 }
             };
             let is_removed = |(disk, _): &(DiskId, String)| !view.disks.contains_key(disk);
-            if self.disks.iter().any(is_news) || failed.iter().any(is_removed) {
+            if self.disks.iter().any(has_changed) || failed.iter().any(is_removed) {
                 return;
             }
         }
     }
 
-    /// Takes in what can be taken in; returns the disks that are missing.
+    /// Registers the usable disks, and returns the missing ones.
     async fn join(&self) -> Result<Vec<DiskId>, StoreError> {
-        let (mut known, mut missing) = (Vec::new(), Vec::new());
-        for found in self.known_disks().await? {
-            let (id, record) = (keys::disk_id(&found.key)?, found.decode::<DiskRecord>()?);
-            if let Some(own) = self.disks.iter().find(|disk| disk.id() == id) {
-                self.come_back(own, &record).await?;
-                known.push(id);
-            } else if record.address == *self.place.address {
+        let mut registered_ids = Vec::new();
+        let mut missing = Vec::new();
+        for entry in self.known_disks().await? {
+            let id = keys::disk_id(&entry.key)?;
+            let record = entry.decode::<DiskRecord>()?;
+            if let Some(local) = self.disks.iter().find(|disk| disk.id() == id) {
+                self.rejoin(local, &record).await?;
+                registered_ids.push(id);
+            } else if record.address == *self.location.address {
                 missing.push(id);
-                let failure = (!self.unopened.is_empty()).then(|| self.unopened.join("; "));
-                let away =
+                let failure = (!self.open_errors.is_empty()).then(|| self.open_errors.join("; "));
+                let mark_offline =
                     |record| Some(DiskRecord { state: DiskState::Away, failure: failure.clone(), ..record });
-                self.cluster.change_disk(id, away).await?;
+                self.cluster.change_disk(id, mark_offline).await?;
             }
         }
-        let new = self.disks.iter().filter(|disk| missing.is_empty() && !known.contains(&disk.id()));
+        let new = self.disks.iter().filter(|disk| missing.is_empty() && !registered_ids.contains(&disk.id()));
         for disk in new.filter(|disk| disk.failure().is_none()) {
             let record = metadata_store::encode(&self.record(disk, DiskState::Used, clock::unix_ms()))?;
             self.store.create(&keys::disk(disk.id()), record).await?;
@@ -143,7 +152,8 @@ impl Joining {
     }
 
     async fn known_disks(&self) -> Result<Vec<Record>, StoreError> {
-        let (mut disks, mut token) = (Vec::new(), None);
+        let mut disks = Vec::new();
+        let mut token = None;
         loop {
             let page = self.store.scan(keys::DISKS, 0, token.as_ref()).await?;
             disks.extend(page.records);
@@ -154,11 +164,12 @@ impl Joining {
         }
     }
 
-    /// A disk that the cluster knows is here. The sweeper deletes what was deleted while it was away.
-    async fn come_back(&self, disk: &LocalDisk, record: &DiskRecord) -> Result<(), StoreError> {
+    /// Updates the record of a known disk that is present. The sweeper applies the deletions that it missed
+    /// while offline.
+    async fn rejoin(&self, disk: &LocalDisk, record: &DiskRecord) -> Result<(), StoreError> {
         if let Some(failure) = disk.failure() {
-            let failed = |record| Some(DiskRecord { failure: Some(failure.clone()), ..record });
-            return self.cluster.change_disk(disk.id(), failed).await;
+            let mark_failed = |record| Some(DiskRecord { failure: Some(failure.clone()), ..record });
+            return self.cluster.change_disk(disk.id(), mark_failed).await;
         }
         let mut state = record.state;
         if record.failure.is_some() || matches!(state, DiskState::Away | DiskState::Failed) {
@@ -172,12 +183,13 @@ impl Joining {
 
     fn record(&self, disk: &LocalDisk, state: DiskState, added_unix_ms: u64) -> DiskRecord {
         let bytes = disk.disk().usage().map_or(0, |usage| usage.size_bytes);
-        let (address, zone) = (self.place.address.to_string(), self.place.zone.clone());
+        let address = self.location.address.to_string();
+        let zone = self.location.zone.clone();
         DiskRecord { address, zone, bytes, state, added_unix_ms, failure: None, reduces_redundancy: false }
     }
 }
 
-/// What people do about a disk that has failed.
-pub(crate) fn what_to_do(disk: DiskId) -> String {
+/// The operator's instructions for a failed disk.
+pub(crate) fn failed_disk_advice(disk: DiskId) -> String {
     format!("repair it and restart, or replace it, restart, and run: photon storage disk remove {disk}")
 }

@@ -1,8 +1,8 @@
-//! The placement controller: one process assigns disks to groups.
+//! The placement controller, which assigns disks to placement groups.
 //!
-//! All processes look who answers. The first one of those that answer, by address, acts: it takes disks for away that nobody has
-//! reached for long, gives those up to which nothing can be written, and has others get what they had. Two may take themselves for the
-//! first one; what they write is compared with what was there, and so one of them begins anew.
+//! Every process pings its peers, and the responsive process with the lowest address leads. The leader marks
+//! unreachable disks offline and unwritable ones failed, and reassigns their groups. Two processes may both
+//! act as leader; their writes use compare-and-swap, so one of them retries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::placement::next;
+use crate::placement::next_map;
 use futures::future::join_all;
 use lightningstor_extents::DiskId;
 use metadata_store::StoreError;
@@ -27,37 +27,36 @@ use crate::{
     metadata::records::{DiskRecord, DiskState},
 };
 
-/// Between two looks at the others.
-const EVERY: Duration = Duration::from_secs(1);
+const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Looks after the placement.
 #[derive(Debug)]
 pub(crate) struct PlacementController {
     pub(crate) blocks: Blocks,
     pub(crate) own_address: Arc<str>,
-    /// A disk that is silent for so long is taken for away, and one that has failed for so long is given up.
+    /// How long a disk may be unresponsive or unwritable before its data is rebuilt elsewhere.
     pub(crate) away_after: Duration,
-    /// Whether this process acts.
-    pub(crate) acting: watch::Sender<bool>,
-    /// Told when it does: nobody else would tell this process that its disks are taken for away.
-    pub(crate) reached: Arc<Notify>,
+    /// Whether this process is the leader.
+    pub(crate) leadership: watch::Sender<bool>,
+    /// Notified while this process leads. No other leader would prompt it to rejoin disks that were marked
+    /// offline.
+    pub(crate) leader_contact: Arc<Notify>,
 }
 
 impl PlacementController {
     pub(crate) async fn run(self, stop: CancellationToken) {
         let mut views = self.blocks.disks().cluster().views();
-        // A map that there is nothing to do for.
-        let mut settled = Arc::new(View::default());
-        // Since when it is known of disks that they have failed.
-        let mut failing = BTreeMap::<DiskId, Instant>::new();
+        // The last view whose map needed no change.
+        let mut converged_view = Arc::new(View::default());
+        // When each disk's failure was first observed.
+        let mut failed_since = BTreeMap::<DiskId, Instant>::new();
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            failing.retain(|disk, _| view.has_failed(*disk));
+            failed_since.retain(|disk, _| view.has_failed(*disk));
             for disk in view.disks.keys().filter(|disk| view.has_failed(**disk)) {
-                failing.entry(*disk).or_insert_with(Instant::now);
+                failed_since.entry(*disk).or_insert_with(Instant::now);
             }
-            match self.look(&view, &settled, &failing).await {
-                Ok(true) => settled = view,
+            match self.reconcile(&view, &converged_view, &failed_since).await {
+                Ok(true) => converged_view = view,
                 Ok(false) => {}
                 Err(error) => {
                     tracing::warn!(error = %chain(&error), "could not update the placement; retrying")
@@ -66,78 +65,91 @@ impl PlacementController {
             tokio::select! {
                 () = stop.cancelled() => return,
                 _ = views.changed() => {}
-                () = sleep(EVERY) => {}
+                () = sleep(PING_INTERVAL) => {}
             }
         }
     }
 
-    /// Looks who answers, and acts if it is this process's turn; whether the map is as it should be.
-    async fn look(
+    /// Pings the peers and, if this process leads, updates the placement. Returns true if the map has
+    /// converged.
+    async fn reconcile(
         &self,
         view: &Arc<View>,
-        settled: &Arc<View>,
-        failing: &BTreeMap<DiskId, Instant>,
+        converged_view: &Arc<View>,
+        failed_since: &BTreeMap<DiskId, Instant>,
     ) -> Result<bool, StoreError> {
         let disks = self.blocks.disks();
-        let addresses: BTreeSet<_> = view.disks.values().map(|known| &known.address).collect();
+        let addresses: BTreeSet<_> = view.disks.values().map(|info| &info.address).collect();
         let others = addresses.iter().filter(|address| ***address != self.own_address);
-        let has_acted = *self.acting.borrow();
+        let was_leader = *self.leadership.borrow();
         let ping = async |address: &&Arc<str>| {
-            disks.peers().ping(address, has_acted).await.map(|behind_ms| (Arc::clone(address), behind_ms))
+            disks
+                .peers()
+                .ping(address, was_leader)
+                .await
+                .map(|clock_lag_ms| (Arc::clone(address), clock_lag_ms))
         };
-        let answers = join_all(others.map(ping)).await;
-        let behind = answers.iter().flatten().map(|(_, behind_ms)| *behind_ms).max();
-        disks.peers().note_behind(behind.unwrap_or_default());
-        self.blocks.tell_owed().await;
-        let reached: Vec<_> = answers.iter().flatten().map(|(address, _)| address).collect();
-        let is_first = reached.iter().all(|address| **address > self.own_address);
-        let is_acting = is_first && !view.disks.is_empty();
-        self.acting.send_if_modified(|acting| std::mem::replace(acting, is_acting) != is_acting);
-        if !is_acting {
+        let responses = join_all(others.map(ping)).await;
+        let max_clock_lag = responses.iter().flatten().map(|(_, clock_lag_ms)| *clock_lag_ms).max();
+        disks.peers().set_clock_lag(max_clock_lag.unwrap_or_default());
+        self.blocks.send_repair_hints().await;
+        let reachable: Vec<_> = responses.iter().flatten().map(|(address, _)| address).collect();
+        let has_lowest_address = reachable.iter().all(|address| **address > self.own_address);
+        let is_leader = has_lowest_address && !view.disks.is_empty();
+        self.leadership.send_if_modified(|current| std::mem::replace(current, is_leader) != is_leader);
+        if !is_leader {
             return Ok(false);
         }
-        self.reached.notify_one();
-        // Who reaches few may be the one who is cut off. Those that are away already do not count.
-        let standing = view.disks.values().filter(|known| known.record.state != DiskState::Away);
-        let standing: BTreeSet<_> = standing.map(|known| &known.address).collect();
-        let is_here = |address: &&&Arc<str>| ***address == self.own_address || reached.contains(address);
-        if standing.iter().filter(is_here).count() * 2 > standing.len() && self.give_up(view, failing).await?
-        {
+        self.leader_contact.notify_one();
+        // Evict disks only with a majority, or this process may be the partitioned one. Nodes already marked
+        // offline do not count.
+        let members = view.disks.values().filter(|info| info.record.state != DiskState::Away);
+        let members: BTreeSet<_> = members.map(|info| &info.address).collect();
+        let is_reachable =
+            |address: &&&Arc<str>| ***address == self.own_address || reachable.contains(address);
+        let has_majority = members.iter().filter(is_reachable).count() * 2 > members.len();
+        if has_majority && self.evict_disks(view, failed_since).await? {
             return Ok(false);
         }
-        if Arc::ptr_eq(view, settled) {
+        if Arc::ptr_eq(view, converged_view) {
             return Ok(true);
         }
-        match next(&view.map, &view.members()) {
+        match next_map(&view.map, &view.members()) {
             Some(map) => disks.cluster().put_map(view, &map).await.map(|_| false),
             None => Ok(true),
         }
     }
 
-    /// Takes disks for away that have been silent for too long, and gives up those that have failed for so long; whether there were any.
-    async fn give_up(&self, view: &View, failing: &BTreeMap<DiskId, Instant>) -> Result<bool, StoreError> {
+    /// Marks disks offline or failed once they have been unresponsive or unwritable for `away_after`. Returns
+    /// whether any were marked.
+    async fn evict_disks(
+        &self,
+        view: &View,
+        failed_since: &BTreeMap<DiskId, Instant>,
+    ) -> Result<bool, StoreError> {
         let disks = self.blocks.disks();
-        let is_long = |since: &Instant| since.elapsed() >= self.away_after;
-        let mut were_any = false;
-        for (disk, known) in view.disks.iter().filter(|(_, known)| known.record.state != DiskState::Away) {
-            let silent = disks.peers().silent_since(&known.address).filter(|_| !disks.is_own(*disk));
+        let has_timed_out = |since: &Instant| since.elapsed() >= self.away_after;
+        let mut evicted_any = false;
+        for (disk, info) in view.disks.iter().filter(|(_, info)| info.record.state != DiskState::Away) {
+            let unresponsive_since =
+                disks.peers().unresponsive_since(&info.address).filter(|_| !disks.is_local(*disk));
             let has_failed =
-                known.record.state != DiskState::Failed && failing.get(disk).is_some_and(is_long);
-            let state = match (silent.as_ref().is_some_and(is_long), has_failed) {
+                info.record.state != DiskState::Failed && failed_since.get(disk).is_some_and(has_timed_out);
+            let state = match (unresponsive_since.as_ref().is_some_and(has_timed_out), has_failed) {
                 (true, _) => DiskState::Away,
                 (false, true) => DiskState::Failed,
                 (false, false) => continue,
             };
-            tracing::warn!(%disk, address = %known.address, ?state, "rebuilding a disk's data on other disks");
+            tracing::warn!(%disk, address = %info.address, ?state, "rebuilding a disk's data on other disks");
             let change = |record: DiskRecord| {
-                // Its process was restarted meanwhile, and it may be as good as new.
-                let is_mended = state == DiskState::Failed && record.failure.is_none();
-                let state = if is_mended { record.state } else { state };
+                // The disk may have recovered after a restart of its process.
+                let has_recovered = state == DiskState::Failed && record.failure.is_none();
+                let state = if has_recovered { record.state } else { state };
                 Some(DiskRecord { state, ..record })
             };
             disks.cluster().change_disk(*disk, change).await?;
-            were_any = true;
+            evicted_any = true;
         }
-        Ok(were_any)
+        Ok(evicted_any)
     }
 }

@@ -1,4 +1,5 @@
-//! The commit delay. A commit costs far more than one more change in it, so concurrent writers briefly wait for each other.
+//! The commit delay. A commit costs far more than one more change in it, so concurrent writers briefly wait
+//! for each other.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ impl CommitDelay {
         self.writers = writers;
     }
 
-    /// Until when the queue waits for more changes. `None`: commit now.
+    /// Returns how long to wait for more changes, or `None` to commit now.
     pub(super) fn deadline(&mut self, queued: usize, now: Instant) -> Option<Instant> {
         let expects_more =
             self.writers >= WRITERS_MIN && (1..self.writers.min(GROUP_TARGET)).contains(&queued);
@@ -52,7 +53,8 @@ mod tests {
 
     #[test]
     fn later_changes_do_not_extend_the_delay() {
-        let (now, mut delay) = (Instant::now(), CommitDelay::default());
+        let now = Instant::now();
+        let mut delay = CommitDelay::default();
         delay.observe(8);
         assert_eq!(delay.deadline(1, now), Some(now + DELAY));
         assert_eq!(delay.deadline(2, now + DELAY / 2), Some(now + DELAY));

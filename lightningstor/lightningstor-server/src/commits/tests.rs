@@ -1,4 +1,4 @@
-//! Many changes at once, over a store in a folder.
+//! Tests concurrent changes against an embedded store.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use super::*;
 use crate::metadata::NAMESPACE;
 
-async fn store(folder: &std::path::Path) -> ServiceStore {
-    let store = EmbeddedStore::open(folder, NAMESPACE, Duration::from_secs(20)).await.unwrap();
+async fn store(dir: &std::path::Path) -> ServiceStore {
+    let store = EmbeddedStore::open(dir, NAMESPACE, Duration::from_secs(20)).await.unwrap();
     ServiceStore::over(Arc::new(store))
 }
 
@@ -26,13 +26,13 @@ fn put(key: &str, expected: Version, value: u64) -> Change {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn innocent_changes_take_effect_beside_one_that_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = store(folder.path()).await;
+async fn conflict_fails_only_the_conflicting_change() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
     let (commits, committer) = Commits::new(store.clone(), "tests");
     let stop = CancellationToken::new();
-    let mut running = JoinSet::new();
-    running.spawn(committer.run(stop.clone()));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(committer.run(stop.clone()));
     commits.commit(put("taken", Version::ABSENT, 0)).await.unwrap();
     let changes = (0..200).map(|number| {
         let key = if number % 10 == 3 { "taken".to_owned() } else { format!("new/{number}") };
@@ -40,7 +40,7 @@ async fn innocent_changes_take_effect_beside_one_that_is_refused() {
     });
     for (number, outcome) in join_all(changes).await.into_iter().enumerate() {
         match outcome {
-            Err(Refused::Conflict(conflict)) => {
+            Err(CommitError::Conflict(conflict)) => {
                 assert_eq!((number % 10, conflict.found.len()), (3, 1), "{conflict}");
                 assert_eq!(conflict.found[0].key, "/lightningstor/taken");
             }
@@ -49,16 +49,16 @@ async fn innocent_changes_take_effect_beside_one_that_is_refused() {
     }
     assert_eq!(store.scan("/lightningstor/new/", 0, None).await.unwrap().records.len(), 180);
     stop.cancel();
-    running.join_next().await.unwrap().unwrap();
+    tasks.join_next().await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_change_that_the_store_can_never_take_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = store(folder.path()).await;
+async fn invalid_change_does_not_fail_its_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
     let (commits, committer) = Commits::new(store.clone(), "tests");
-    let mut running = JoinSet::new();
-    running.spawn(committer.run(CancellationToken::new()));
+    let mut tasks = JoinSet::new();
+    tasks.spawn(committer.run(CancellationToken::new()));
     let changes = (0..60).map(|number| {
         let mut change = put(&format!("new/{number}"), Version::ABSENT, number);
         let key = change.writes[0].key().to_owned();
@@ -70,34 +70,35 @@ async fn only_the_change_that_the_store_can_never_take_is_refused() {
         commits.commit(change)
     });
     let outcomes = join_all(changes).await.into_iter().enumerate();
-    let refused: Vec<_> =
+    let rejected: Vec<_> =
         outcomes.filter(|(_, outcome)| outcome.is_err()).map(|(number, _)| number).collect();
-    assert_eq!(refused, [20, 40]);
+    assert_eq!(rejected, [20, 40]);
     assert_eq!(store.scan("/lightningstor/new/", 0, None).await.unwrap().records.len(), 58);
     drop(commits);
-    running.join_next().await.unwrap().unwrap();
+    tasks.join_next().await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_update_of_one_key_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = store(folder.path()).await;
+async fn concurrent_increments_are_not_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
     let (commits, committer) = Commits::new(store.clone(), "tests");
-    let mut running = JoinSet::new();
-    running.spawn(committer.run(CancellationToken::new()));
-    let count = |_who: u32| async {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(committer.run(CancellationToken::new()));
+    let increment = |_writer: u32| async {
         for _ in 0..20 {
-            let (mut expected, mut value) = (Version::ABSENT, 0);
-            while let Err(refused) = commits.commit(put("counter", expected, value + 1)).await {
-                let Refused::Conflict(conflict) = refused else { panic!("{refused}") };
-                let found = conflict.found[0].actual.clone().unwrap();
-                expected = found.version;
-                value = std::str::from_utf8(&found.value).unwrap().parse().unwrap();
+            let mut expected = Version::ABSENT;
+            let mut value = 0;
+            while let Err(error) = commits.commit(put("counter", expected, value + 1)).await {
+                let CommitError::Conflict(conflict) = error else { panic!("{error}") };
+                let record = conflict.found[0].actual.clone().unwrap();
+                expected = record.version;
+                value = std::str::from_utf8(&record.value).unwrap().parse().unwrap();
             }
         }
     };
-    join_all((0..8).map(count)).await;
+    join_all((0..8).map(increment)).await;
     assert_eq!(store.fetch("/lightningstor/counter").await.unwrap().value, "160");
     drop(commits);
-    running.join_next().await.unwrap().unwrap();
+    tasks.join_next().await.unwrap().unwrap();
 }

@@ -1,7 +1,8 @@
 //! Write intents, recorded before any data reaches a disk so that it can always be found.
 //!
-//! A note takes a commit, as the object does afterwards. So where uploads come in quick succession, one commit has the notes of the next ones as
-//! well. A note that nobody takes is like that of an upload which has sent nothing.
+//! An intent costs one commit in addition to the object's own. When uploads arrive in quick succession, one
+//! commit therefore creates spare intents for the next ones. An unused spare expires like the intent of an
+//! upload that sent nothing.
 
 use std::{
     collections::VecDeque,
@@ -15,47 +16,50 @@ use metadata_store::{Compare, Version, Write};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{bury_data, put_dead};
+use super::{put_garbage, schedule_deletion};
 use crate::{
     clock,
-    commits::{Change, Commits, Refused},
-    metadata::{keys, records::DeadRecord},
+    commits::{Change, CommitError, Commits},
+    metadata::{keys, records::GarbageRecord},
 };
 
-/// Data that is not claimed in this time belongs to nobody: an upload that was given up, or whose process has ended.
-const UNCLAIMED_S: u64 = 24 * 3_600;
-/// While data is still arriving, the note of it is renewed after this time.
-const RENEWED: Duration = Duration::from_secs(UNCLAIMED_S / 4);
-/// How long a spare note is handed out. An upload fails whose note is gone, as after a restore of the records.
-const FRESH: Duration = Duration::from_secs(1);
-/// Spare notes are made when so many uploads have begun within [`FRESH`], and then as many. So no more go unused than are used.
-const SPARES: usize = 32;
+/// Data that is not claimed within this time is garbage: its upload was abandoned, or its process exited.
+const INTENT_TTL_S: u64 = 24 * 3_600;
+/// How often a running upload renews its intent.
+const RENEW_INTERVAL: Duration = Duration::from_secs(INTENT_TTL_S / 4);
+/// How long a spare intent may be used. An upload fails if its intent is gone, for example after a metadata
+/// restore.
+const SPARE_TTL: Duration = Duration::from_secs(1);
+/// This many spares are created after this many uploads within [`SPARE_TTL`], so no more are wasted than
+/// used.
+const SPARE_BATCH_SIZE: usize = 32;
 
-/// The record by which data would be deleted.
+/// A garbage record that causes new data to be deleted unless a commit claims it.
 #[derive(Debug, Clone)]
 pub(super) struct WriteIntent {
     pub(super) data: DataId,
     key: String,
     version: Version,
-    made: Instant,
+    created_at: Instant,
 }
 
-/// Makes notes. Clones share the spare ones.
+/// Creates write intents. Clones share the spares.
 #[derive(Debug, Clone)]
 pub(super) struct WriteIntents {
     commits: Commits,
-    stock: Arc<Mutex<Stock>>,
+    pool: Arc<Mutex<IntentPool>>,
 }
 
 #[derive(Debug, Default)]
-struct Stock {
-    /// The oldest is first.
+struct IntentPool {
+    /// Unused intents, oldest first.
     spare: VecDeque<WriteIntent>,
-    /// When the last uploads began for which no spare notes were made yet.
-    begun: VecDeque<Instant>,
+    /// The start times of recent uploads since the last batch of spares.
+    upload_starts: VecDeque<Instant>,
 }
 
-/// Releases the data of an interrupted upload, which would otherwise take space for a day, outside every quota.
+/// Releases the data of an interrupted upload, which would otherwise take space for a day, outside every
+/// quota.
 pub(super) struct IntentGuard<'a> {
     pub(super) intent: WriteIntent,
     /// `None`: all data has arrived.
@@ -74,7 +78,7 @@ impl Drop for IntentGuard<'_> {
         if let Some(commits) = self.commits {
             let mut change = Change::default();
             self.intent.claim(&mut change);
-            bury_data(&DeadRecord::of(&[self.intent.data], 0), &mut change);
+            schedule_deletion(&GarbageRecord::new(&[self.intent.data], 0), &mut change);
             commits.commit_in_background(change);
         }
     }
@@ -82,73 +86,77 @@ impl Drop for IntentGuard<'_> {
 
 impl WriteIntents {
     pub(super) fn new(commits: Commits) -> Self {
-        Self { commits, stock: Arc::default() }
+        Self { commits, pool: Arc::default() }
     }
 
     pub(super) fn guard(&self, intent: WriteIntent) -> IntentGuard<'_> {
         IntentGuard { intent, commits: Some(&self.commits) }
     }
 
-    /// The note of new data.
-    pub(super) async fn take(&self) -> Result<WriteIntent, Refused> {
-        let spares = match self.stock().take() {
-            Ok(note) => return Ok(note),
+    /// Returns a committed intent with a new data ID.
+    pub(super) async fn take(&self) -> Result<WriteIntent, CommitError> {
+        let spares = match self.pool().take() {
+            Ok(intent) => return Ok(intent),
             Err(spares) => spares,
         };
-        let new = || DataId(Uuid::now_v7().into_bytes());
-        let (own, spares): (_, Vec<_>) = (new(), iter::repeat_with(new).take(spares).collect());
-        let due_s = clock::unix_s() + UNCLAIMED_S;
-        let put = |data: &DataId| put_dead(&keys::dead(due_s, *data), &pending(*data));
-        let writes = iter::once(&own).chain(&spares).map(put).collect();
+        let new_id = || DataId(Uuid::now_v7().into_bytes());
+        let data_id = new_id();
+        let spares: Vec<_> = iter::repeat_with(new_id).take(spares).collect();
+        let due_s = clock::unix_s() + INTENT_TTL_S;
+        let put = |data: &DataId| put_garbage(&keys::garbage(due_s, *data), &pending_record(*data));
+        let writes = iter::once(&data_id).chain(&spares).map(put).collect();
         let version = self.commits.commit(Change { writes, ..Change::default() }).await?;
-        let note = |data| WriteIntent { data, key: keys::dead(due_s, data), version, made: Instant::now() };
-        self.stock().spare.extend(spares.into_iter().map(note));
-        Ok(note(own))
+        let intent =
+            |data| WriteIntent { data, key: keys::garbage(due_s, data), version, created_at: Instant::now() };
+        self.pool().spare.extend(spares.into_iter().map(intent));
+        Ok(intent(data_id))
     }
 
-    /// Replaces a note by one that is due later, if it is old.
-    pub(super) async fn renew(&self, note: &mut WriteIntent) -> Result<(), Refused> {
-        if note.made.elapsed() < RENEWED {
+    /// Extends an intent's deadline if it is due for renewal.
+    pub(super) async fn renew(&self, intent: &mut WriteIntent) -> Result<(), CommitError> {
+        if intent.created_at.elapsed() < RENEW_INTERVAL {
             return Ok(());
         }
-        let (key, mut change) = (keys::dead(clock::unix_s() + UNCLAIMED_S, note.data), Change::default());
-        note.claim(&mut change);
+        let key = keys::garbage(clock::unix_s() + INTENT_TTL_S, intent.data);
+        let mut change = Change::default();
+        intent.claim(&mut change);
         // A commit may write a key only once.
-        change.writes.retain(|_| key != note.key);
-        change.writes.push(put_dead(&key, &pending(note.data)));
+        change.writes.retain(|_| key != intent.key);
+        change.writes.push(put_garbage(&key, &pending_record(intent.data)));
         let version = self.commits.commit(change).await?;
-        *note = WriteIntent { data: note.data, key, version, made: Instant::now() };
+        *intent = WriteIntent { data: intent.data, key, version, created_at: Instant::now() };
         Ok(())
     }
 
-    fn stock(&self) -> MutexGuard<'_, Stock> {
-        self.stock.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pool(&self) -> MutexGuard<'_, IntentPool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn pending(data: DataId) -> DeadRecord {
-    DeadRecord { is_pending: true, ..DeadRecord::of(&[data], 0) }
+fn pending_record(data: DataId) -> GarbageRecord {
+    GarbageRecord { is_pending: true, ..GarbageRecord::new(&[data], 0) }
 }
 
-impl Stock {
-    /// A spare note for an upload that begins; else how many to make beside its own.
+impl IntentPool {
+    /// Takes a spare intent for a new upload. Otherwise returns the number of spares that the caller should
+    /// create.
     fn take(&mut self) -> Result<WriteIntent, usize> {
-        self.spare.retain(|note| note.made.elapsed() < FRESH);
-        self.begun.retain(|begun| begun.elapsed() < FRESH);
-        if self.begun.len() == SPARES {
-            self.begun.pop_front();
+        self.spare.retain(|intent| intent.created_at.elapsed() < SPARE_TTL);
+        self.upload_starts.retain(|start| start.elapsed() < SPARE_TTL);
+        if self.upload_starts.len() == SPARE_BATCH_SIZE {
+            self.upload_starts.pop_front();
         }
-        self.begun.push_back(Instant::now());
+        self.upload_starts.push_back(Instant::now());
         match self.spare.pop_front() {
-            Some(note) => Ok(note),
-            None if self.begun.len() == SPARES => Err(self.begun.drain(..).count()),
+            Some(intent) => Ok(intent),
+            None if self.upload_starts.len() == SPARE_BATCH_SIZE => Err(self.upload_starts.drain(..).count()),
             None => Err(0),
         }
     }
 }
 
 impl WriteIntent {
-    /// Adds to a change what takes the note away. The change is refused if the data was deleted meanwhile.
+    /// Makes `change` remove the intent. The commit fails if the data has already been garbage-collected.
     pub(super) fn claim(&self, change: &mut Change) {
         change.compares.push(Compare { key: self.key.clone(), version: self.version });
         change.writes.push(Write::Delete { key: self.key.clone() });
@@ -165,77 +173,80 @@ mod tests {
     use super::*;
     use crate::{placement::ErasureCode, test_cluster::TestCluster};
 
-    async fn claimed(notes: &WriteIntents, note: &WriteIntent) -> bool {
+    async fn try_claim(intents: &WriteIntents, intent: &WriteIntent) -> bool {
         let mut change = Change::default();
-        note.claim(&mut change);
-        notes.commits.try_commit(change).await.unwrap().is_some()
+        intent.claim(&mut change);
+        intents.commits.try_commit(change).await.unwrap().is_some()
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn interrupted_upload_releases_its_data() {
-        let site = TestCluster::new(1, ErasureCode::Copies).await;
-        let intents = WriteIntents::new(site.commits.clone());
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let intents = WriteIntents::new(cluster.commits.clone());
         let intent = intents.take().await.unwrap();
 
         drop(intents.guard(intent.clone()));
 
-        assert!(!claimed(&intents, &intent).await);
-        let garbage = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
-        assert_eq!(garbage[0].decode::<DeadRecord>().unwrap(), DeadRecord::of(&[intent.data], 0));
+        assert!(!try_claim(&intents, &intent).await);
+        let garbage = cluster.store.scan(keys::GARBAGE, 0, None).await.unwrap().records;
+        assert_eq!(garbage[0].decode::<GarbageRecord>().unwrap(), GarbageRecord::new(&[intent.data], 0));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn spare_notes_are_made_for_many_uploads_and_not_kept_long() {
-        let mut stock = Stock::default();
-        for _ in 0..SPARES * 2 {
-            assert_eq!(stock.take().unwrap_err(), 0);
-            advance(FRESH / 8).await;
+    async fn spares_are_created_under_load_and_expire() {
+        let mut pool = IntentPool::default();
+        for _ in 0..SPARE_BATCH_SIZE * 2 {
+            assert_eq!(pool.take().unwrap_err(), 0);
+            advance(SPARE_TTL / 8).await;
         }
-        advance(FRESH).await;
-        let spares: Vec<_> = (0..SPARES * 2).map(|_| stock.take().unwrap_err()).collect();
-        assert_eq!((spares[SPARES - 1], spares.iter().sum()), (SPARES, SPARES * 2));
+        advance(SPARE_TTL).await;
+        let spares: Vec<_> = (0..SPARE_BATCH_SIZE * 2).map(|_| pool.take().unwrap_err()).collect();
+        assert_eq!(
+            (spares[SPARE_BATCH_SIZE - 1], spares.iter().sum()),
+            (SPARE_BATCH_SIZE, SPARE_BATCH_SIZE * 2)
+        );
 
-        let note = || WriteIntent {
+        let intent = || WriteIntent {
             data: DataId([0; 16]),
             key: String::new(),
             version: Version(1),
-            made: Instant::now(),
+            created_at: Instant::now(),
         };
-        stock.spare.extend([note(), note()]);
-        stock.take().unwrap();
-        advance(FRESH).await;
-        assert_eq!(stock.take().unwrap_err(), 0);
+        pool.spare.extend([intent(), intent()]);
+        pool.take().unwrap();
+        advance(SPARE_TTL).await;
+        assert_eq!(pool.take().unwrap_err(), 0);
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn each_upload_has_a_stored_note_of_its_own() {
-        let site = TestCluster::new(1, ErasureCode::Copies).await;
-        let notes = WriteIntents::new(site.commits.clone());
-        notes.stock().begun.extend([Instant::now() + RENEWED; SPARES]);
-        let mut taken = Vec::new();
-        for _ in 0..SPARES * 2 {
-            taken.push(notes.take().await.unwrap());
+    async fn each_upload_gets_a_distinct_stored_intent() {
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let intents = WriteIntents::new(cluster.commits.clone());
+        intents.pool().upload_starts.extend([Instant::now() + RENEW_INTERVAL; SPARE_BATCH_SIZE]);
+        let mut issued = Vec::new();
+        for _ in 0..SPARE_BATCH_SIZE * 2 {
+            issued.push(intents.take().await.unwrap());
         }
-        assert_eq!(taken[0].version, taken[1].version, "they share no commit");
-        assert_eq!(taken.iter().map(|note| note.data).collect::<BTreeSet<_>>().len(), taken.len());
-        for note in &taken {
-            assert!(claimed(&notes, note).await && !claimed(&notes, note).await);
+        assert_eq!(issued[0].version, issued[1].version, "the intents should share a commit");
+        assert_eq!(issued.iter().map(|intent| intent.data).collect::<BTreeSet<_>>().len(), issued.len());
+        for intent in &issued {
+            assert!(try_claim(&intents, intent).await && !try_claim(&intents, intent).await);
         }
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn data_that_takes_long_to_arrive_has_one_note_and_that_is_the_last() {
-        let site = TestCluster::new(1, ErasureCode::Copies).await;
-        let notes = WriteIntents::new(site.commits.clone());
-        let mut note = notes.take().await.unwrap();
-        note.made = note.made.checked_sub(RENEWED).unwrap();
-        let mut first = WriteIntent { key: note.key.clone(), ..note };
-        notes.renew(&mut note).await.unwrap();
-        let noted = site.store.scan(keys::DEAD, 0, None).await.unwrap().records;
-        let noted: Vec<_> = noted.iter().map(|record| (&record.key, record.version)).collect();
-        assert_eq!(noted, [(&note.key, note.version)]);
-        // Who deletes the data has the note first.
-        let late = notes.renew(&mut first).await;
-        assert!(matches!(late, Err(Refused::Conflict(_))), "{late:?}");
+    async fn renewal_replaces_the_intent() {
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let intents = WriteIntents::new(cluster.commits.clone());
+        let mut intent = intents.take().await.unwrap();
+        intent.created_at = intent.created_at.checked_sub(RENEW_INTERVAL).unwrap();
+        let mut stale = WriteIntent { key: intent.key.clone(), ..intent };
+        intents.renew(&mut intent).await.unwrap();
+        let records = cluster.store.scan(keys::GARBAGE, 0, None).await.unwrap().records;
+        let records: Vec<_> = records.iter().map(|record| (&record.key, record.version)).collect();
+        assert_eq!(records, [(&intent.key, intent.version)]);
+        // A stale intent cannot be renewed, as when the sweeper has already taken it.
+        let result = intents.renew(&mut stale).await;
+        assert!(matches!(result, Err(CommitError::Conflict(_))), "{result:?}");
     }
 }

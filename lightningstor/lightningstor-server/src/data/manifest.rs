@@ -1,17 +1,19 @@
-//! Manifests: an object's name and head, stored beside its data, so that it can be recovered when the metadata is older than the disks.
+//! Manifests: an object's name and head, stored beside its data, so that it can be recovered when the
+//! metadata is older than the disks.
 //!
-//! A manifest is one more block of the object's newest piece of data. So it is repaired, moved and deleted with that.
+//! A manifest is an extra block under the object's newest data ID, so it is repaired, moved and deleted with
+//! that data.
 
 use bytes::Bytes;
 use lightningstor_extents::DataId;
 use photon_runtime::errors::chain;
 use prost::Message;
 
-use super::Data;
+use super::DataStore;
 use crate::{blocks::Block, catalog::Bucket, metadata::head::Head, placement::ErasureCode};
 
-/// The last number that a block can have. Data ends far below it.
-const NUMBER: u32 = (1 << 24) - 1;
+/// The highest block number, which object data never reaches.
+const MANIFEST_BLOCK_NUMBER: u32 = (1 << 24) - 1;
 
 /// An object as it was first written.
 #[derive(Clone, PartialEq, Message)]
@@ -24,13 +26,13 @@ pub(crate) struct Manifest {
     pub(crate) key: String,
     #[prost(bytes = "bytes", tag = "4")]
     pub(crate) head: Bytes,
-    /// The multipart upload that it came from, if any.
+    /// The multipart upload that created the object, if any.
     #[prost(string, tag = "5")]
     pub(crate) upload: String,
 }
 
-impl Data {
-    /// Writes the manifest of an object that has data on disks. The object does not depend on it.
+impl DataStore {
+    /// Writes the manifest of an object that has data on disks. A failure is only logged.
     pub(crate) async fn write_manifest(&self, bucket: &Bucket, key: &str, head: &Head, upload: &str) {
         let Some(data) = head.stored().map(|(data, _)| data).max() else { return };
         let manifest = Manifest {
@@ -40,17 +42,20 @@ impl Data {
             head: head.encode(),
             upload: upload.to_owned(),
         };
-        if let Err(error) = Box::pin(self.blocks.write(block(data), &manifest.encode_to_vec().into())).await {
+        if let Err(error) =
+            Box::pin(self.blocks.write(manifest_block(data), &manifest.encode_to_vec().into())).await
+        {
             tracing::warn!(error = %chain(&error), %data, "an object has no manifest, and cannot be recovered from the disks alone");
         }
     }
 
-    /// The manifest that is stored with a piece of data.
+    /// Reads the manifest stored under a data ID.
     pub(crate) async fn read_manifest(&self, data: DataId) -> Option<Manifest> {
-        Manifest::decode(self.blocks.whole_shard(block(data).shard(0), None).await.ok()?).ok()
+        let encoded = self.blocks.read_whole_shard(manifest_block(data).shard(0), None).await.ok()?;
+        Manifest::decode(encoded).ok()
     }
 }
 
-fn block(data: DataId) -> Block {
-    Block { data, number: NUMBER, code: ErasureCode::Copies, bytes: 0 }
+fn manifest_block(data: DataId) -> Block {
+    Block { data, number: MANIFEST_BLOCK_NUMBER, code: ErasureCode::Copies, bytes: 0 }
 }

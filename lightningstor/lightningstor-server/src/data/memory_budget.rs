@@ -1,49 +1,49 @@
-//! The memory budget for data in transit. While there is plenty, each transfer gets as much as makes it fast; beside many others, it gets by
-//! with less.
+//! The memory budget for transfers. Below a soft limit, each transfer gets its preferred buffer size; above
+//! it, only the minimum.
 
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
-/// So much is plenty, for uploads as for downloads.
-const PLENTY_BYTES: usize = 64 << 20;
+/// Applies to uploads and to downloads separately.
+const SOFT_LIMIT_BYTES: usize = 64 << 20;
 
-/// The room that transfers share. Clones are of the same one.
+/// The memory that transfers share. Clones refer to the same budget.
 #[derive(Debug, Clone, Default)]
 pub(super) struct MemoryBudget {
-    taken: Arc<AtomicUsize>,
+    reserved_bytes: Arc<AtomicUsize>,
 }
 
-/// What one transfer has of it, until it is dropped.
+/// One transfer's memory, released on drop.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(super) struct MemoryReservation {
     pub(super) bytes: usize,
-    room: MemoryBudget,
+    budget: MemoryBudget,
 }
 
 impl MemoryBudget {
-    /// Takes the usual number of bytes, or the least if many have taken theirs.
-    pub(super) fn take(&self, usual: usize, least: usize) -> Share {
-        let taken = self.taken.fetch_add(usual, Ordering::Relaxed);
-        let mut share = Share { bytes: usual, room: self.clone() };
-        if taken + usual > PLENTY_BYTES {
-            share.give_back(usual.saturating_sub(least));
+    /// Reserves `preferred` bytes, or `minimum` if that would exceed the soft limit.
+    pub(super) fn reserve(&self, preferred: usize, minimum: usize) -> MemoryReservation {
+        let reserved_bytes = self.reserved_bytes.fetch_add(preferred, Ordering::Relaxed);
+        let mut reservation = MemoryReservation { bytes: preferred, budget: self.clone() };
+        if reserved_bytes + preferred > SOFT_LIMIT_BYTES {
+            reservation.release(preferred.saturating_sub(minimum));
         }
-        share
+        reservation
     }
 }
 
-impl Share {
-    fn give_back(&mut self, bytes: usize) {
+impl MemoryReservation {
+    fn release(&mut self, bytes: usize) {
         self.bytes -= bytes;
-        self.room.taken.fetch_sub(bytes, Ordering::Relaxed);
+        self.budget.reserved_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.give_back(self.bytes);
+        self.release(self.bytes);
     }
 }
 
@@ -52,15 +52,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_get_by_with_less_until_others_have_ended() {
-        let room = MemoryBudget::default();
-        let (usual, least) = (PLENTY_BYTES / 8, 10);
-        let mut shares: Vec<_> = (0..20).map(|_| room.take(usual, least)).collect();
-        let bytes = |shares: &[Share]| shares.iter().map(|share| share.bytes).collect::<Vec<_>>();
-        assert_eq!(bytes(&shares), [vec![usual; 8], vec![least; 12]].concat());
-        shares.drain(..2);
-        assert_eq!(room.take(usual, least).bytes, usual);
-        drop(shares);
-        assert_eq!(room.taken.load(Ordering::Relaxed), 0);
+    fn reservations_shrink_above_soft_limit() {
+        let budget = MemoryBudget::default();
+        let preferred = SOFT_LIMIT_BYTES / 8;
+        let minimum = 10;
+        let mut reservations: Vec<_> = (0..20).map(|_| budget.reserve(preferred, minimum)).collect();
+        let bytes = |reservations: &[MemoryReservation]| {
+            reservations.iter().map(|reservation| reservation.bytes).collect::<Vec<_>>()
+        };
+        assert_eq!(bytes(&reservations), [vec![preferred; 8], vec![minimum; 12]].concat());
+        reservations.drain(..2);
+        assert_eq!(budget.reserve(preferred, minimum).bytes, preferred);
+        drop(reservations);
+        assert_eq!(budget.reserved_bytes.load(Ordering::Relaxed), 0);
     }
 }

@@ -4,13 +4,12 @@ use lightningstor_extents::{DiskId, ReadError, WriteError};
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
-/// Why a disk did not do what it was asked.
+/// An error from a disk operation.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum DiskError {
-    /// It does not have the block.
     #[error("block not found")]
     Missing,
-    /// What it has is not what was written.
+    /// The block fails its checksum.
     #[error("the block is damaged")]
     Damaged,
     #[error("no space on the disk")]
@@ -20,9 +19,9 @@ pub(crate) enum DiskError {
     Deleted,
     #[error("disk {0} is not known")]
     Unknown(DiskId),
-    /// Its process does not answer. What was asked may have happened.
+    /// The disk's process did not respond. The operation may still have taken effect.
     #[error("the disk cannot be reached: {0}")]
-    Away(String),
+    Unreachable(String),
     #[error("the disk has failed: {0}")]
     Failed(String),
 }
@@ -56,7 +55,7 @@ impl From<Status> for DiskError {
             Code::Internal | Code::InvalidArgument | Code::PermissionDenied | Code::Unauthenticated => {
                 Self::Failed(status.message().to_owned())
             }
-            _ => Self::Away(chain(&status).to_string()),
+            _ => Self::Unreachable(chain(&status).to_string()),
         }
     }
 }
@@ -68,7 +67,7 @@ impl From<DiskError> for Status {
             DiskError::Damaged => Code::DataLoss,
             DiskError::NoSpace => Code::FailedPrecondition,
             DiskError::Deleted => Code::Aborted,
-            DiskError::Away(_) => Code::Unavailable,
+            DiskError::Unreachable(_) => Code::Unavailable,
             DiskError::Failed(_) => Code::Internal,
         };
         Self::new(code, error.to_string())

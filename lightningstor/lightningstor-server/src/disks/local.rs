@@ -12,46 +12,52 @@ use lightningstor_extents::{BlockId, DataId, Disk, DiskId};
 use lightningstor_proto::v1::DiskUsage;
 use tokio::sync::Notify;
 
-use super::{DiskError, Listed, readers::Readers};
+use super::{BlockPage, DiskError, readers::Readers};
 use crate::{metrics::DiskCounts, shards::group};
 
-/// Longest time that moving a block takes.
-const REMEMBERED: Duration = Duration::from_secs(600);
-/// Damaged files that are named.
+/// How long deletions are remembered: the longest that moving a block can take.
+const DELETION_TTL: Duration = Duration::from_secs(600);
+/// The maximum number of damaged files reported.
 const DAMAGED_FILES_MAX: usize = 5;
-/// Blocks of one answer.
-const LISTED_MAX: usize = 10_000;
-/// Blocks that are looked at for one answer.
-const LOOKED_AT_MAX: usize = 200_000;
+/// The maximum number of blocks returned per page.
+const PAGE_BLOCKS_MAX: usize = 10_000;
+/// The maximum number of blocks scanned per page.
+const SCANNED_BLOCKS_MAX: usize = 200_000;
 
-/// A disk of this process. Clones are of the same one.
+/// A cloneable handle to a disk of this process.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalDisk {
     disk: Disk,
     readers: Readers,
-    deleted: Arc<Mutex<HashMap<DataId, Instant>>>,
-    checks: Arc<Checks>,
+    recent_deletions: Arc<Mutex<HashMap<DataId, Instant>>>,
+    repair_queue: Arc<RepairQueue>,
     counts: DiskCounts,
 }
 
-/// What the disk has to check, because it may lack something.
+/// A disk's pending repair work.
 #[derive(Debug, Default)]
-pub(crate) struct Checks {
-    due: Mutex<Due>,
+pub(crate) struct RepairQueue {
+    pending: Mutex<RepairWork>,
     added: Notify,
 }
 
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct Due {
+pub(crate) struct RepairWork {
     pub(crate) groups: BTreeSet<usize>,
-    /// Blocks that are damaged. They stay until there are better ones: most of each can still be read.
+    /// Damaged blocks. They are kept until they are replaced, because most of each is still readable.
     pub(crate) damaged: BTreeSet<BlockId>,
 }
 
 impl LocalDisk {
     pub(crate) fn new(disk: Disk) -> Self {
         let readers = Readers::default();
-        Self { disk, readers, deleted: Arc::default(), checks: Arc::default(), counts: DiskCounts::default() }
+        Self {
+            disk,
+            readers,
+            recent_deletions: Arc::default(),
+            repair_queue: Arc::default(),
+            counts: DiskCounts::default(),
+        }
     }
 
     pub(crate) fn id(&self) -> DiskId {
@@ -62,14 +68,15 @@ impl LocalDisk {
         &self.disk
     }
 
-    /// Why nothing can be written to the disk any more; `None`: all is well.
+    /// The error that made the disk read-only, if any.
     pub(crate) fn failure(&self) -> Option<String> {
         self.disk.failure().map(|error| error.to_string())
     }
 
-    /// How full it is. What the file system does not say counts as zero.
+    /// The disk's space usage. Values that the file system fails to report are zero.
     pub(crate) fn usage(&self) -> DiskUsage {
-        let (usage, by_code) = (self.disk.usage().ok(), self.disk.class_bytes());
+        let usage = self.disk.usage().ok();
+        let by_code = self.disk.class_bytes();
         let damaged = self.disk.damaged_files().into_iter().take(DAMAGED_FILES_MAX);
         DiskUsage {
             disk_id: super::id_bytes(self.id()),
@@ -83,8 +90,8 @@ impl LocalDisk {
         }
     }
 
-    pub(crate) fn checks(&self) -> &Checks {
-        &self.checks
+    pub(crate) fn repair_queue(&self) -> &RepairQueue {
+        &self.repair_queue
     }
 
     pub(crate) fn counts(&self) -> &DiskCounts {
@@ -99,8 +106,8 @@ impl LocalDisk {
         if is_moved && self.was_deleted(block.data) {
             return Err(DiskError::Deleted);
         }
-        self.disk.write(block, data).await.map_err(|error| self.noted(error.into()))?;
-        // It may have been deleted while it was being written.
+        self.disk.write(block, data).await.map_err(|error| self.count_error(error.into()))?;
+        // The data may have been deleted during the write.
         if is_moved && self.was_deleted(block.data) {
             self.disk.delete(vec![block]).await?;
             return Err(DiskError::Deleted);
@@ -108,70 +115,75 @@ impl LocalDisk {
         Ok(())
     }
 
-    /// Reads a part of a block. One that is damaged will be made anew.
+    /// Reads a range of a block. A damaged block is queued for repair.
     pub(crate) async fn read(&self, block: BlockId, range: Range<usize>) -> Result<Bytes, DiskError> {
-        // Another thread is only needed where somebody has to wait for the disk.
+        // Only a page cache miss needs a blocking thread.
         if let Some(data) = self.disk.read_cached(block, range.clone()) {
             return Ok(data);
         }
-        self.wait_for(block, range).await
+        self.read_uncached(block, range).await
     }
 
-    /// The same for who has other ways to the data: it does not wait for a disk that hangs.
-    pub(super) async fn read_hurried(&self, block: BlockId, range: Range<usize>) -> Result<Bytes, DiskError> {
+    /// Like `read`, but fails immediately if the disk is stalled.
+    pub(super) async fn read_fail_fast(
+        &self,
+        block: BlockId,
+        range: Range<usize>,
+    ) -> Result<Bytes, DiskError> {
         if let Some(data) = self.disk.read_cached(block, range.clone()) {
             return Ok(data);
         }
-        if self.readers.are_stuck() {
+        if self.readers.is_stalled() {
             return Err(DiskError::Failed("it hangs".to_owned()));
         }
-        self.wait_for(block, range).await
+        self.read_uncached(block, range).await
     }
 
-    async fn wait_for(&self, block: BlockId, range: Range<usize>) -> Result<Bytes, DiskError> {
+    async fn read_uncached(&self, block: BlockId, range: Range<usize>) -> Result<Bytes, DiskError> {
         let disk = self.disk.clone();
-        let read = self.readers.read(move || disk.read(block, range)).await?;
-        let read = read.map_err(|error| self.noted(error.into()));
-        if read == Err(DiskError::Damaged) {
+        let result = self.readers.read(move || disk.read(block, range)).await?;
+        let result = result.map_err(|error| self.count_error(error.into()));
+        if result == Err(DiskError::Damaged) {
             tracing::error!(%block, disk = %self.id(), "a block is damaged");
-            if self.checks.add_damaged(block) {
+            if self.repair_queue.add_damaged(block) {
                 self.counts.damaged.inc();
             }
         }
-        read
+        result
     }
 
-    /// Has reads of the disk hang until what is returned is dropped.
+    /// Stalls uncached reads until the returned permit is dropped.
     #[cfg(test)]
     pub(crate) async fn hang(&self) -> tokio::sync::OwnedSemaphorePermit {
-        self.readers.stop().await
+        self.readers.stall().await
     }
 
-    /// Counts a failure, if it is the disk's own.
-    fn noted(&self, error: DiskError) -> DiskError {
+    /// Counts the error in the metrics if it is a disk failure.
+    fn count_error(&self, error: DiskError) -> DiskError {
         if matches!(error, DiskError::Failed(_)) {
             self.counts.errors.inc();
         }
         error
     }
 
-    pub(super) fn list(&self, behind: Option<BlockId>, groups: &[usize]) -> Listed {
+    pub(super) fn list(&self, after: Option<BlockId>, groups: &[usize]) -> BlockPage {
         let groups: BTreeSet<_> = groups.iter().copied().collect();
-        let looked_at = self.disk.blocks(behind, LOOKED_AT_MAX);
-        let is_wanted = |block: &BlockId| groups.is_empty() || groups.contains(&group(*block));
-        let blocks: Vec<_> = looked_at.iter().copied().filter(is_wanted).take(LISTED_MAX).collect();
-        let next_behind = match blocks.len() {
-            LISTED_MAX => blocks.last().copied(),
-            _ => looked_at.last().copied().filter(|_| looked_at.len() == LOOKED_AT_MAX),
+        let candidates = self.disk.blocks(after, SCANNED_BLOCKS_MAX);
+        let is_selected = |block: &BlockId| groups.is_empty() || groups.contains(&group(*block));
+        let blocks: Vec<_> = candidates.iter().copied().filter(is_selected).take(PAGE_BLOCKS_MAX).collect();
+        let next_after = match blocks.len() {
+            PAGE_BLOCKS_MAX => blocks.last().copied(),
+            _ => candidates.last().copied().filter(|_| candidates.len() == SCANNED_BLOCKS_MAX),
         };
-        Listed { blocks, next_behind }
+        BlockPage { blocks, next_after }
     }
 
     pub(super) async fn delete(&self, data: &[DataId]) -> Result<u64, DiskError> {
         {
-            let (mut deleted, now) = (self.deleted(), Instant::now());
-            deleted.retain(|_, since| now.duration_since(*since) < REMEMBERED);
-            deleted.extend(data.iter().map(|data| (*data, now)));
+            let mut deletions = self.recent_deletions();
+            let now = Instant::now();
+            deletions.retain(|_, since| now.duration_since(*since) < DELETION_TTL);
+            deletions.extend(data.iter().map(|data| (*data, now)));
         }
         let blocks: Vec<_> = data.iter().flat_map(|data| self.disk.blocks_of(*data)).collect();
         let count = blocks.len() as u64;
@@ -179,8 +191,8 @@ impl LocalDisk {
         Ok(count)
     }
 
-    /// Deletes blocks. A disk that has failed forgets them instead, so that nobody has to wait for it; once it is back, the sweeper
-    /// deletes them again.
+    /// Deletes blocks. A failed disk only drops them from its index, so that deletion is not blocked; the
+    /// sweeper deletes them again once the disk recovers.
     pub(crate) async fn remove(&self, blocks: Vec<BlockId>) -> Result<(), DiskError> {
         if self.disk.failure().is_some() {
             self.disk.forget(&blocks);
@@ -190,51 +202,51 @@ impl LocalDisk {
     }
 
     pub(crate) fn was_deleted(&self, data: DataId) -> bool {
-        self.deleted().contains_key(&data)
+        self.recent_deletions().contains_key(&data)
     }
 
-    fn deleted(&self) -> MutexGuard<'_, HashMap<DataId, Instant>> {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Due {
-    pub(crate) fn add(&mut self, more: Self) {
-        self.groups.extend(more.groups);
-        self.damaged.extend(more.damaged);
+    fn recent_deletions(&self) -> MutexGuard<'_, HashMap<DataId, Instant>> {
+        self.recent_deletions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Checks {
+impl RepairWork {
+    pub(crate) fn add(&mut self, other: Self) {
+        self.groups.extend(other.groups);
+        self.damaged.extend(other.damaged);
+    }
+}
+
+impl RepairQueue {
     pub(crate) fn add(&self, groups: &[usize]) {
-        self.due().groups.extend(groups);
+        self.pending().groups.extend(groups);
         self.added.notify_one();
     }
 
-    /// Whether that was not known yet.
+    /// Returns true if the block was not already queued.
     fn add_damaged(&self, block: BlockId) -> bool {
-        let is_news = self.due().damaged.insert(block);
+        let is_new = self.pending().damaged.insert(block);
         self.added.notify_one();
-        is_news
+        is_new
     }
 
-    /// Takes what has to be checked now.
-    pub(crate) fn take(&self) -> Due {
-        std::mem::take(&mut *self.due())
+    /// Takes all pending work.
+    pub(crate) fn take(&self) -> RepairWork {
+        std::mem::take(&mut *self.pending())
     }
 
-    /// Waits until something has to be checked, and takes it.
-    pub(crate) async fn next(&self) -> Due {
+    /// Waits for pending work, and takes it.
+    pub(crate) async fn next(&self) -> RepairWork {
         loop {
-            let due = self.take();
-            if due != Due::default() {
-                return due;
+            let work = self.take();
+            if work != RepairWork::default() {
+                return work;
             }
             self.added.notified().await;
         }
     }
 
-    fn due(&self) -> MutexGuard<'_, Due> {
-        self.due.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> MutexGuard<'_, RepairWork> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

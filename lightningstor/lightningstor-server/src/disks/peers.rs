@@ -1,4 +1,4 @@
-//! The other processes: connections, who answers, and what time it is for them.
+//! Connections to peer processes, with their liveness and clock offsets.
 
 use std::{
     collections::HashMap,
@@ -17,11 +17,10 @@ use tonic::{Response, Status, transport::Channel};
 use super::DiskError;
 use crate::clock;
 
-/// A process answers within this time, or it is not waited for.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
-/// A larger difference between clocks is logged: deleted data stays for as much longer.
-const APART_MS: u64 = 60_000;
+/// A larger clock skew is logged, because it delays garbage collection by as much.
+const CLOCK_SKEW_WARN_MS: u64 = 60_000;
 
 /// The other processes. Clones share connections.
 #[derive(Debug, Clone)]
@@ -30,21 +29,20 @@ pub(crate) struct Peers(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     dialer: Dialer,
-    known: Mutex<HashMap<Arc<str>, Known>>,
-    /// By how much the slowest clock of all that answer is behind that of this process.
-    behind_ms: AtomicU64,
+    states: Mutex<HashMap<Arc<str>, PeerState>>,
+    /// How far the slowest responsive peer's clock lags this process's.
+    clock_lag_ms: AtomicU64,
 }
 
 #[derive(Debug)]
-struct Known {
+struct PeerState {
     channel: Channel,
-    /// Since when it does not answer.
-    silent_since: Option<Instant>,
-    /// Its disks, as of its last answer to a ping; `None`: there was none yet.
+    unresponsive_since: Option<Instant>,
+    /// The disk usage in the peer's last ping response, if any.
     disks: Option<Vec<DiskUsage>>,
 }
 
-/// Another process.
+/// A client for one peer process.
 #[derive(Debug)]
 pub(crate) struct Peer {
     address: Arc<str>,
@@ -53,31 +51,31 @@ pub(crate) struct Peer {
 }
 
 impl Peers {
-    /// A block and what is around it.
+    /// Large enough for a block and the rest of its message.
     pub(crate) const MESSAGE_BYTES_MAX: usize = 8 << 20;
 
-    pub(crate) fn new(own: Option<&Tls>) -> Self {
-        let tls = own.map(|own| photon_dial::Tls {
-            ca: own.ca_pem().to_vec(),
-            identity: Some((own.cert_pem().to_vec(), own.key_pem().to_vec())),
+    pub(crate) fn new(local_tls: Option<&Tls>) -> Self {
+        let tls = local_tls.map(|local_tls| photon_dial::Tls {
+            ca: local_tls.ca_pem().to_vec(),
+            identity: Some((local_tls.cert_pem().to_vec(), local_tls.key_pem().to_vec())),
         });
         let dialer = Dialer::new(tls.as_ref(), None, false, CONNECT_TIMEOUT);
-        Self(Arc::new(Inner { dialer, known: Mutex::default(), behind_ms: AtomicU64::new(0) }))
+        Self(Arc::new(Inner { dialer, states: Mutex::default(), clock_lag_ms: AtomicU64::new(0) }))
     }
 
-    /// The process at an address.
-    pub(super) fn at(&self, address: &Arc<str>) -> Result<Peer, DiskError> {
+    /// Returns a client for the peer at `address`.
+    pub(super) fn client(&self, address: &Arc<str>) -> Result<Peer, DiskError> {
         let channel = {
-            let mut known = self.known();
-            match known.get(address) {
-                Some(known) => known.channel.clone(),
+            let mut states = self.states();
+            match states.get(address) {
+                Some(state) => state.channel.clone(),
                 None => {
                     let endpoint = self.0.dialer.endpoint(address);
                     let endpoint = endpoint.map_err(|error| DiskError::Failed(error.to_string()))?;
                     let channel = endpoint.connect_lazy();
-                    known.insert(
+                    states.insert(
                         Arc::clone(address),
-                        Known { channel: channel.clone(), silent_since: None, disks: None },
+                        PeerState { channel: channel.clone(), unresponsive_since: None, disks: None },
                     );
                     channel
                 }
@@ -87,81 +85,82 @@ impl Peers {
         Ok(Peer { address: Arc::clone(address), client, peers: self.clone() })
     }
 
-    /// By how much the clock of the process at an address is behind that of this one; `None`: it does not answer now.
-    pub(crate) async fn ping(&self, address: &Arc<str>, is_acting: bool) -> Option<u64> {
-        let peer = self.at(address).ok()?;
-        let ping = peer.ask(async move |peer| peer.ping(PingRequest { is_acting }).await);
+    /// Pings a peer. Returns how many milliseconds its clock lags this process's, or `None` if it does not
+    /// respond.
+    pub(crate) async fn ping(&self, address: &Arc<str>, is_leader: bool) -> Option<u64> {
+        let peer = self.client(address).ok()?;
+        let ping = peer.call(async move |peer| peer.ping(PingRequest { is_acting: is_leader }).await);
         match tokio::time::timeout(PING_TIMEOUT, ping).await {
-            Ok(answer) => {
-                let answer = answer.ok()?;
-                self.known().get_mut(address)?.disks = Some(answer.disks);
-                let told = Some(answer.unix_ms).filter(|told| *told > 0);
-                Some(told.map_or(0, |told| clock::unix_ms().saturating_sub(told)))
+            Ok(response) => {
+                let response = response.ok()?;
+                self.states().get_mut(address)?.disks = Some(response.disks);
+                let peer_unix_ms = Some(response.unix_ms).filter(|peer_unix_ms| *peer_unix_ms > 0);
+                Some(peer_unix_ms.map_or(0, |peer_unix_ms| clock::unix_ms().saturating_sub(peer_unix_ms)))
             }
             Err(_elapsed) => {
-                self.note(address, false);
+                self.record_liveness(address, false);
                 None
             }
         }
     }
 
-    /// Whether the process at an address responds, and is of a release without replication.
+    /// Whether a peer responds and runs a release without replication.
     pub(crate) async fn lacks_replication(&self, address: &Arc<str>) -> bool {
-        let Ok(peer) = self.at(address) else { return false };
-        let ping = peer.ask(async move |peer| peer.ping(PingRequest::default()).await);
-        matches!(tokio::time::timeout(PING_TIMEOUT, ping).await, Ok(Ok(answer)) if !answer.supports_replication)
+        let Ok(peer) = self.client(address) else { return false };
+        let ping = peer.call(async move |peer| peer.ping(PingRequest::default()).await);
+        matches!(tokio::time::timeout(PING_TIMEOUT, ping).await, Ok(Ok(response)) if !response.supports_replication)
     }
 
-    /// Notes by how much the slowest clock of all that answer is behind that of this process.
-    pub(crate) fn note_behind(&self, behind_ms: u64) {
-        let before = self.0.behind_ms.swap(behind_ms, Ordering::Relaxed);
-        if before < APART_MS && behind_ms >= APART_MS {
+    /// Records how far the slowest responsive peer's clock lags this process's.
+    pub(crate) fn set_clock_lag(&self, behind_ms: u64) {
+        let previous = self.0.clock_lag_ms.swap(behind_ms, Ordering::Relaxed);
+        if previous < CLOCK_SKEW_WARN_MS && behind_ms >= CLOCK_SKEW_WARN_MS {
             tracing::warn!(behind_ms, "a peer's clock is behind; synchronize the clocks of all nodes (NTP)");
         }
     }
 
-    /// The time of the slowest clock. What is due by it is due for every process.
+    /// The time of the slowest clock. A deadline that has passed by this clock has passed on every process.
     pub(crate) fn earliest_unix_ms(&self) -> u64 {
-        clock::unix_ms().saturating_sub(self.0.behind_ms.load(Ordering::Relaxed))
+        clock::unix_ms().saturating_sub(self.0.clock_lag_ms.load(Ordering::Relaxed))
     }
 
-    /// What the process at an address last said of its disks.
+    /// The disk usage that a peer last reported.
     pub(super) fn disks(&self, address: &str) -> Option<Vec<DiskUsage>> {
-        self.known().get(address)?.disks.clone()
+        self.states().get(address)?.disks.clone()
     }
 
-    /// Whether it did not answer when it was last asked.
-    pub(crate) fn is_silent(&self, address: &str) -> bool {
-        self.silent_since(address).is_some()
+    /// Whether the peer failed to respond to the last request.
+    pub(crate) fn is_unresponsive(&self, address: &str) -> bool {
+        self.unresponsive_since(address).is_some()
     }
 
-    /// Since when the process at an address does not answer.
-    pub(crate) fn silent_since(&self, address: &str) -> Option<Instant> {
-        self.known().get(address)?.silent_since
+    /// When the peer stopped responding.
+    pub(crate) fn unresponsive_since(&self, address: &str) -> Option<Instant> {
+        self.states().get(address)?.unresponsive_since
     }
 
-    fn note(&self, address: &str, has_answered: bool) {
-        if let Some(known) = self.known().get_mut(address) {
-            known.silent_since = match has_answered {
+    fn record_liveness(&self, address: &str, has_responded: bool) {
+        if let Some(state) = self.states().get_mut(address) {
+            state.unresponsive_since = match has_responded {
                 true => None,
-                false => known.silent_since.or_else(|| Some(Instant::now())),
+                false => state.unresponsive_since.or_else(|| Some(Instant::now())),
             };
         }
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<Arc<str>, Known>> {
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn states(&self) -> MutexGuard<'_, HashMap<Arc<str>, PeerState>> {
+        self.0.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Peer {
-    /// Asks it, and notes whether it has answered.
-    pub(super) async fn ask<T>(
+    /// Makes an RPC, and records whether the peer responded.
+    pub(super) async fn call<T>(
         mut self,
         request: impl AsyncFnOnce(&mut PeersClient<Channel>) -> Result<Response<T>, Status>,
     ) -> Result<T, DiskError> {
-        let answer = request(&mut self.client).await.map(Response::into_inner).map_err(DiskError::from);
-        self.peers.note(&self.address, !matches!(answer, Err(DiskError::Away(_))));
-        answer
+        let response = request(&mut self.client).await.map(Response::into_inner).map_err(DiskError::from);
+        self.peers.record_liveness(&self.address, !matches!(response, Err(DiskError::Unreachable(_))));
+        response
     }
 }

@@ -1,7 +1,7 @@
-//! Reads that wait for a disk, each on a thread of its own.
+//! Runs blocking disk reads, one per thread.
 //!
-//! A disk that hangs keeps these threads for as long as it does. So each disk has only some of those of the process, and the other
-//! disks go on being read.
+//! A stalled disk holds its threads indefinitely. Each disk may therefore use only a share of the blocking
+//! pool, so that the other disks stay readable.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,55 +12,56 @@ use tokio::{sync::Semaphore, task::spawn_blocking};
 
 use super::DiskError;
 
-/// Threads of a disk. The process has 512 for all that waits: tokio's `max_blocking_threads`.
+/// The thread limit per disk. Tokio's `max_blocking_threads` is 512 for the whole process.
 const THREADS: usize = 64;
-/// A disk hangs when all its threads wait, and no read has begun or ended for so long.
-const HANGS_AFTER: Duration = Duration::from_secs(1);
+/// A disk is stalled when all its threads are busy and no read has started or finished for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The threads that read one disk. Clones are the same ones.
+/// Limits the threads that read one disk. Clones share the limit.
 #[derive(Debug, Clone)]
 pub(super) struct Readers(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    free: Arc<Semaphore>,
-    /// When a read last began or ended.
-    moved: Mutex<Instant>,
+    permits: Arc<Semaphore>,
+    /// When a read last started or finished.
+    last_progress: Mutex<Instant>,
 }
 
 impl Default for Readers {
     fn default() -> Self {
-        let free = Arc::new(Semaphore::new(THREADS));
-        Self(Arc::new(Inner { free, moved: Mutex::new(Instant::now()) }))
+        let permits = Arc::new(Semaphore::new(THREADS));
+        Self(Arc::new(Inner { permits, last_progress: Mutex::new(Instant::now()) }))
     }
 }
 
 impl Readers {
-    /// Reads as soon as there is a thread for it. Who does not wait for the answer any more leaves the thread to the read until that ends.
+    /// Runs `read` once a thread is available. If the caller cancels, the permit is held until the read
+    /// finishes.
     pub(super) async fn read<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, DiskError> {
-        let ending = || DiskError::Away("the process is shutting down".to_owned());
-        let thread = Arc::clone(&self.0.free).acquire_owned().await.map_err(|_closed| ending())?;
-        *self.moved() = Instant::now();
+        let shutdown_error = || DiskError::Unreachable("the process is shutting down".to_owned());
+        let permit = Arc::clone(&self.0.permits).acquire_owned().await.map_err(|_closed| shutdown_error())?;
+        *self.last_progress() = Instant::now();
         let readers = self.clone();
-        let done = spawn_blocking(move || {
-            let done = read();
-            *readers.moved() = Instant::now();
-            drop(thread);
-            done
+        let task = spawn_blocking(move || {
+            let result = read();
+            *readers.last_progress() = Instant::now();
+            drop(permit);
+            result
         });
-        done.await.map_err(|_ending| ending())
+        task.await.map_err(|_join_error| shutdown_error())
     }
 
-    /// Whether one more read would wait for a disk that does not answer.
-    pub(super) fn are_stuck(&self) -> bool {
-        self.0.free.available_permits() == 0 && self.moved().elapsed() >= HANGS_AFTER
+    /// Whether another read would queue behind a stalled disk.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.0.permits.available_permits() == 0 && self.last_progress().elapsed() >= STALL_TIMEOUT
     }
 
-    fn moved(&self) -> MutexGuard<'_, Instant> {
-        self.0.moved.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_progress(&self) -> MutexGuard<'_, Instant> {
+        self.0.last_progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -77,39 +78,44 @@ mod tests {
     use crate::test_cluster::wait_for;
 
     impl Readers {
-        /// Has the disk hang until what is returned is dropped.
-        pub(in crate::disks) async fn stop(&self) -> OwnedSemaphorePermit {
+        /// Simulates a stall until the returned permit is dropped.
+        pub(in crate::disks) async fn stall(&self) -> OwnedSemaphorePermit {
             let all = u32::try_from(THREADS).unwrap();
-            let threads = Arc::clone(&self.0.free).acquire_many_owned(all).await.unwrap();
-            *self.moved() = Instant::now().checked_sub(HANGS_AFTER).unwrap();
+            let threads = Arc::clone(&self.0.permits).acquire_many_owned(all).await.unwrap();
+            *self.last_progress() = Instant::now().checked_sub(STALL_TIMEOUT).unwrap();
             threads
         }
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn disk_that_hangs_keeps_so_many_threads_and_no_more() {
-        let (readers, begun) = (Readers::default(), Arc::new(AtomicUsize::new(0)));
-        let (hanging, answer) = mpsc::sync_channel::<()>(1);
-        let answer = Arc::new(Mutex::new(answer));
+    async fn stalled_disk_holds_limited_threads() {
+        let readers = Readers::default();
+        let started_reads = Arc::new(AtomicUsize::new(0));
+        let (sender, receiver) = mpsc::sync_channel::<()>(1);
+        let receiver = Arc::new(Mutex::new(receiver));
         let mut reads = JoinSet::new();
         for _ in 0..2 * THREADS {
-            let (readers, begun, answer) = (readers.clone(), Arc::clone(&begun), Arc::clone(&answer));
+            let readers = readers.clone();
+            let started_reads = Arc::clone(&started_reads);
+            let receiver = Arc::clone(&receiver);
             reads.spawn(async move {
                 let read = move || {
-                    begun.fetch_add(1, Ordering::Relaxed);
-                    answer.lock().unwrap().recv().unwrap_err();
+                    started_reads.fetch_add(1, Ordering::Relaxed);
+                    receiver.lock().unwrap().recv().unwrap_err();
                 };
                 readers.read(read).await.unwrap();
             });
         }
-        wait_for("the disk to hang", || readers.are_stuck() && begun.load(Ordering::Relaxed) >= THREADS)
-            .await;
-        assert_eq!(begun.load(Ordering::Relaxed), THREADS);
-        assert_eq!(Readers::default().read(|| 7).await, Ok(7), "another disk is read");
-        drop(hanging);
+        wait_for("the disk to hang", || {
+            readers.is_stalled() && started_reads.load(Ordering::Relaxed) >= THREADS
+        })
+        .await;
+        assert_eq!(started_reads.load(Ordering::Relaxed), THREADS);
+        assert_eq!(Readers::default().read(|| 7).await, Ok(7), "other disks stay readable");
+        drop(sender);
         while let Some(read) = reads.join_next().await {
             read.unwrap();
         }
-        assert_eq!((begun.load(Ordering::Relaxed), readers.are_stuck()), (2 * THREADS, false));
+        assert_eq!((started_reads.load(Ordering::Relaxed), readers.is_stalled()), (2 * THREADS, false));
     }
 }

@@ -13,26 +13,26 @@ use photon_runtime::{Action, Resource, authorize, principal};
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
-use super::{DiskError, LocalDisk, block_id, block_message, sixteen};
+use super::{DiskError, LocalDisk, block_id, block_message, parse_id};
 use crate::{clock, metadata::NAMESPACE};
 
-/// Answers the other processes, and nobody else.
+/// Implements the `Peers` gRPC service, which only other LightningSTOR processes may call.
 #[derive(Debug)]
 pub(crate) struct PeersApi {
     pub(crate) disks: Vec<LocalDisk>,
-    /// Told when the process that acts has reached this one.
-    pub(crate) reached: Arc<Notify>,
+    /// Notified whenever the leader pings this process.
+    pub(crate) leader_contact: Arc<Notify>,
 }
 
 impl PeersApi {
     fn disk(&self, id: &Bytes) -> Result<&LocalDisk, DiskError> {
-        let id = DiskId(sixteen(id)?);
+        let id = DiskId(parse_id(id)?);
         self.disks.iter().find(|disk| disk.id() == id).ok_or(DiskError::Unknown(id))
     }
 }
 
-/// What is asked, by a process of this service.
-fn asked<T>(request: Request<T>) -> Result<T, Status> {
+/// Checks that the caller is a peer, and returns the request message.
+fn authorize_peer<T>(request: Request<T>) -> Result<T, Status> {
     authorize(principal(&request)?, Action::Peer, &Resource::Replicas(NAMESPACE.name))?;
     Ok(request.into_inner())
 }
@@ -41,15 +41,15 @@ fn groups(numbers: &[u32]) -> Vec<usize> {
     numbers.iter().filter_map(|number| usize::try_from(*number).ok()).collect()
 }
 
-fn missing(what: &str) -> Status {
-    Status::invalid_argument(format!("{what} is missing"))
+fn missing(field: &str) -> Status {
+    Status::invalid_argument(format!("{field} is missing"))
 }
 
 #[tonic::async_trait]
 impl Peers for PeersApi {
     async fn ping(&self, request: Request<PingRequest>) -> Result<Response<PingResponse>, Status> {
-        if asked(request)?.is_acting {
-            self.reached.notify_one();
+        if authorize_peer(request)?.is_acting {
+            self.leader_contact.notify_one();
         }
         Ok(Response::new(PingResponse {
             unix_ms: clock::unix_ms(),
@@ -62,7 +62,7 @@ impl Peers for PeersApi {
         &self,
         request: Request<WriteBlockRequest>,
     ) -> Result<Response<WriteBlockResponse>, Status> {
-        let WriteBlockRequest { disk_id, block, data, is_moved } = asked(request)?;
+        let WriteBlockRequest { disk_id, block, data, is_moved } = authorize_peer(request)?;
         let block = block_id(&block.ok_or_else(|| missing("block"))?)?;
         self.disk(&disk_id)?.write(block, data, is_moved).await?;
         Ok(Response::new(WriteBlockResponse {}))
@@ -72,13 +72,14 @@ impl Peers for PeersApi {
         &self,
         request: Request<ReadBlockRequest>,
     ) -> Result<Response<ReadBlockResponse>, Status> {
-        let ReadBlockRequest { disk_id, block, from, bytes, is_hurried } = asked(request)?;
+        let ReadBlockRequest { disk_id, block, from, bytes, is_hurried: fail_fast } =
+            authorize_peer(request)?;
         let block = block_id(&block.ok_or_else(|| missing("block"))?)?;
         let number = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let range = number(from)..number(from).saturating_add(number(bytes));
         let disk = self.disk(&disk_id)?;
-        let data = match is_hurried {
-            true => disk.read_hurried(block, range).await?,
+        let data = match fail_fast {
+            true => disk.read_fail_fast(block, range).await?,
             false => disk.read(block, range).await?,
         };
         Ok(Response::new(ReadBlockResponse { data }))
@@ -88,30 +89,30 @@ impl Peers for PeersApi {
         &self,
         request: Request<ListBlocksRequest>,
     ) -> Result<Response<ListBlocksResponse>, Status> {
-        let ListBlocksRequest { disk_id, behind, groups: numbers } = asked(request)?;
-        let behind = behind.as_ref().map(block_id).transpose()?;
-        let listed = self.disk(&disk_id)?.list(behind, &groups(&numbers));
-        let blocks = listed.blocks.into_iter().map(block_message).collect();
-        Ok(Response::new(ListBlocksResponse { blocks, next_behind: listed.next_behind.map(block_message) }))
+        let ListBlocksRequest { disk_id, behind: after, groups: numbers } = authorize_peer(request)?;
+        let after = after.as_ref().map(block_id).transpose()?;
+        let page = self.disk(&disk_id)?.list(after, &groups(&numbers));
+        let blocks = page.blocks.into_iter().map(block_message).collect();
+        Ok(Response::new(ListBlocksResponse { blocks, next_behind: page.next_after.map(block_message) }))
     }
 
     async fn find_blocks(
         &self,
         request: Request<FindBlocksRequest>,
     ) -> Result<Response<FindBlocksResponse>, Status> {
-        let FindBlocksRequest { disk_id, blocks } = asked(request)?;
+        let FindBlocksRequest { disk_id, blocks } = authorize_peer(request)?;
         let disk = self.disk(&disk_id)?;
-        let is_there = blocks.iter().map(|block| Ok(disk.has(block_id(block)?)));
-        Ok(Response::new(FindBlocksResponse { is_there: is_there.collect::<Result<_, DiskError>>()? }))
+        let presence = blocks.iter().map(|block| Ok(disk.has(block_id(block)?)));
+        Ok(Response::new(FindBlocksResponse { is_there: presence.collect::<Result<_, DiskError>>()? }))
     }
 
     async fn delete_data(
         &self,
         request: Request<DeleteDataRequest>,
     ) -> Result<Response<DeleteDataResponse>, Status> {
-        let DeleteDataRequest { disk_id, data_ids } = asked(request)?;
+        let DeleteDataRequest { disk_id, data_ids } = authorize_peer(request)?;
         let data =
-            data_ids.iter().map(|id| Ok(DataId(sixteen(id)?))).collect::<Result<Vec<_>, DiskError>>()?;
+            data_ids.iter().map(|id| Ok(DataId(parse_id(id)?))).collect::<Result<Vec<_>, DiskError>>()?;
         let blocks = self.disk(&disk_id)?.delete(&data).await?;
         Ok(Response::new(DeleteDataResponse { blocks }))
     }
@@ -120,8 +121,8 @@ impl Peers for PeersApi {
         &self,
         request: Request<CheckGroupsRequest>,
     ) -> Result<Response<CheckGroupsResponse>, Status> {
-        let CheckGroupsRequest { disk_id, groups: numbers } = asked(request)?;
-        self.disk(&disk_id)?.checks().add(&groups(&numbers));
+        let CheckGroupsRequest { disk_id, groups: numbers } = authorize_peer(request)?;
+        self.disk(&disk_id)?.repair_queue().add(&groups(&numbers));
         Ok(Response::new(CheckGroupsResponse {}))
     }
 }

@@ -11,87 +11,89 @@ use tokio::{sync::watch, time::sleep};
 use uuid::Uuid;
 
 use super::{
-    Examined,
-    names::Lost,
-    probe::{Found, Probe},
-    records::Said,
+    CheckProgress,
+    names::LostObject,
+    probe::{BlockHealth, Probe},
+    records::ScannedRecord,
 };
 use crate::{
     clock,
     metadata::{
         ServiceStore,
-        head::{Head, Stored, VersionId},
+        head::{Head, StoredData, VersionId},
     },
     shards::ShardId,
 };
 
-/// Blocks that are looked for together.
+/// The number of blocks probed per batch.
 const BLOCKS_MAX: usize = 4_000;
-/// Objects that wait for a second look. Once it has confirmed so many, all others are believed at the first one.
-const AGAIN_MAX: usize = 10_000;
-/// Lost objects that are told by name.
+/// The maximum number of objects queued for a recheck. Once this many problems are confirmed, further ones
+/// are reported without a recheck.
+const RECHECKS_MAX: usize = 10_000;
+/// The maximum number of lost objects reported by name.
 const NAMED_MAX: usize = 1_000;
-/// Uploads in parts that are older may have been forgotten.
-const OLD_S: u64 = 24 * 3_600;
+/// Older multipart uploads are reported as possibly abandoned.
+const STALE_UPLOAD_AGE_S: u64 = 24 * 3_600;
 
-/// Looks at objects, and keeps what it has found.
+/// Checks objects and accumulates the findings.
 #[derive(Debug)]
 pub(super) struct Inspection {
     store: ServiceStore,
     pub(super) probe: Probe,
-    pause: Duration,
-    told: watch::Sender<Examined>,
-    examined: Examined,
-    /// Objects whose blocks are being looked for. The last one may have more.
-    subjects: Vec<Subject>,
-    /// Blocks, each with the place of its object among these.
+    recheck_delay: Duration,
+    progress_sender: watch::Sender<CheckProgress>,
+    progress: CheckProgress,
+    /// The objects in the current batch. The last one may have more blocks to come.
+    objects: Vec<ObjectHealth>,
+    /// The blocks in the current batch, each with its object's index in `objects`.
     blocks: Vec<(usize, ShardId)>,
-    /// Records of objects that are to be looked at again.
-    again: Vec<String>,
-    is_again: bool,
+    /// The record keys of objects to recheck.
+    rechecks: Vec<String>,
+    is_rechecking: bool,
     confirmed: usize,
     /// Uploads that were completed or aborted.
-    ended: HashSet<Uuid>,
-    /// For each disk, the objects whose shards it lacks.
-    pub(super) lacking: BTreeMap<DiskId, u64>,
+    ended_uploads: HashSet<Uuid>,
+    /// For each disk, the number of objects whose shards it lacks.
+    pub(super) missing_by_disk: BTreeMap<DiskId, u64>,
     pub(super) unreadable: u64,
-    /// The first of them.
-    pub(super) lost: Vec<Lost>,
+    /// The first unreadable objects, up to `NAMED_MAX`.
+    pub(super) lost: Vec<LostObject>,
     /// Objects that can be read, but tolerate fewer losses than they should.
-    pub(super) weakened: u64,
+    pub(super) degraded: u64,
     pub(super) uploads: OldUploads,
 }
 
-/// Uploads in parts that were begun long ago.
+/// Totals of stale multipart uploads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct OldUploads {
     pub(super) count: u64,
     pub(super) bytes: u64,
 }
 
-/// An object, and what is wrong with it.
+/// The findings for one object.
 #[derive(Debug)]
-struct Subject {
+struct ObjectHealth {
     path: String,
     version: VersionId,
     is_lost: bool,
     lacks_disks: bool,
-    /// Disks that lack something of it, and whether that is explained.
-    lacking: BTreeMap<DiskId, bool>,
+    /// The disks that lack a shard of the object, and whether the cause is known.
+    missing_shards: BTreeMap<DiskId, bool>,
 }
 
-impl Subject {
-    fn add(&mut self, found: Found) {
-        self.is_lost |= found.is_lost;
-        self.lacks_disks |= found.lacks_disks;
-        for lack in found.lacking {
-            *self.lacking.entry(lack.disk).or_insert(true) &= lack.is_explained;
+impl ObjectHealth {
+    fn add(&mut self, health: BlockHealth) {
+        self.is_lost |= health.is_lost;
+        self.lacks_disks |= health.lacks_disks;
+        for missing in health.missing_shards {
+            *self.missing_shards.entry(missing.disk).or_insert(true) &= missing.is_explained;
         }
     }
 
-    /// It may have changed since its record was read, or its last shards are on their way.
-    fn is_doubtful(&self) -> bool {
-        self.is_lost || self.lacking.values().any(|is_explained| !is_explained)
+    /// Whether the finding may be transient: the object may have changed since its record was read, or its
+    /// last writes may be in flight.
+    fn needs_recheck(&self) -> bool {
+        self.is_lost || self.missing_shards.values().any(|is_explained| !is_explained)
     }
 }
 
@@ -99,155 +101,153 @@ impl Inspection {
     pub(super) fn new(
         store: ServiceStore,
         probe: Probe,
-        pause: Duration,
-        told: watch::Sender<Examined>,
+        recheck_delay: Duration,
+        progress_sender: watch::Sender<CheckProgress>,
     ) -> Self {
         Self {
             store,
             probe,
-            pause,
-            told,
-            examined: Examined::default(),
-            subjects: Vec::new(),
+            recheck_delay,
+            progress_sender,
+            progress: CheckProgress::default(),
+            objects: Vec::new(),
             blocks: Vec::new(),
-            again: Vec::new(),
-            is_again: false,
+            rechecks: Vec::new(),
+            is_rechecking: false,
             confirmed: 0,
-            ended: HashSet::new(),
-            lacking: BTreeMap::new(),
+            ended_uploads: HashSet::new(),
+            missing_by_disk: BTreeMap::new(),
             unreadable: 0,
             lost: Vec::new(),
-            weakened: 0,
+            degraded: 0,
             uploads: OldUploads::default(),
         }
     }
 
-    /// Counts further pieces of data on disks.
-    pub(super) fn count_data(&mut self, pieces: usize) {
-        self.examined.data += pieces as u64;
-        self.tell();
+    /// Adds to the number of data IDs found on disks.
+    pub(super) fn count_data(&mut self, count: usize) {
+        self.progress.data += count as u64;
+        self.report_progress();
     }
 
-    /// Reports progress.
-    pub(super) fn tell(&self) {
-        self.told.send_modify(|told| *told = self.examined);
+    pub(super) fn report_progress(&self) {
+        self.progress_sender.send_modify(|current| *current = self.progress);
     }
 
     /// Examines a record. Records of ended uploads come before those of parts.
-    pub(super) async fn take(&mut self, path: String, said: Said) {
-        match said {
-            Said::Object(head) if !head.listed.is_marker => {
-                self.examined.objects += 1;
-                self.examined.bytes += head.listed.bytes;
-                self.look_for(path, &head).await;
+    pub(super) async fn inspect(&mut self, path: String, reference: ScannedRecord) {
+        match reference {
+            ScannedRecord::Object(head) if !head.summary.is_marker => {
+                self.progress.objects += 1;
+                self.progress.bytes += head.summary.bytes;
+                self.enqueue_object(path, &head).await;
             }
-            Said::Part(upload, head) if !self.ended.contains(&upload) => {
-                self.uploads.bytes += if is_old(upload) { head.listed.bytes } else { 0 };
-                self.look_for(path, &head).await;
+            ScannedRecord::Part(upload, head) if !self.ended_uploads.contains(&upload) => {
+                self.uploads.bytes += if is_old(upload) { head.summary.bytes } else { 0 };
+                self.enqueue_object(path, &head).await;
             }
-            Said::Upload(upload) => self.uploads.count += u64::from(is_old(upload)),
-            Said::EndedUpload(upload) => {
-                self.ended.insert(upload);
+            ScannedRecord::Upload(upload) => self.uploads.count += u64::from(is_old(upload)),
+            ScannedRecord::EndedUpload(upload) => {
+                self.ended_uploads.insert(upload);
             }
             _ => {}
         }
     }
 
-    async fn look_for(&mut self, path: String, head: &Head) {
-        let version = head.listed.version();
-        let pieces = pieces(head);
-        if pieces.is_empty() {
+    async fn enqueue_object(&mut self, path: String, head: &Head) {
+        let version = head.summary.version();
+        let runs = block_runs(head);
+        if runs.is_empty() {
             return;
         }
-        let lacking = BTreeMap::new();
-        self.subjects.push(Subject { path, version, is_lost: false, lacks_disks: false, lacking });
-        for (first, blocks) in pieces {
+        let missing_shards = BTreeMap::new();
+        self.objects.push(ObjectHealth { path, version, is_lost: false, lacks_disks: false, missing_shards });
+        for (first, blocks) in runs {
             for number in 0..blocks {
                 if self.blocks.len() == BLOCKS_MAX {
-                    self.look().await;
+                    self.probe_batch().await;
                 }
-                self.blocks.push((self.subjects.len() - 1, ShardId { number, ..first }));
+                self.blocks.push((self.objects.len() - 1, ShardId { number, ..first }));
             }
         }
     }
 
-    /// Looks for the blocks that were gathered. Afterwards all objects but the last one are examined.
-    async fn look(&mut self) {
+    /// Probes the batched blocks, and evaluates every object except the last.
+    async fn probe_batch(&mut self) {
         let blocks = std::mem::take(&mut self.blocks);
         let shards: Vec<_> = blocks.iter().map(|(_, shard)| *shard).collect();
-        let found = self.probe.find(&shards).await;
-        for ((of, _), found) in blocks.iter().zip(found) {
-            self.subjects[*of].add(found);
+        let results = self.probe.find(&shards).await;
+        for ((object_index, _), health) in blocks.iter().zip(results) {
+            self.objects[*object_index].add(health);
         }
-        let last = self.subjects.pop();
-        for subject in std::mem::take(&mut self.subjects) {
-            self.judge(subject);
+        let last = self.objects.pop();
+        for object in std::mem::take(&mut self.objects) {
+            self.evaluate(object);
         }
-        self.subjects.extend(last);
+        self.objects.extend(last);
     }
 
-    async fn look_at_rest(&mut self) {
-        self.look().await;
-        if let Some(last) = self.subjects.pop() {
-            self.judge(last);
+    async fn flush(&mut self) {
+        self.probe_batch().await;
+        if let Some(last) = self.objects.pop() {
+            self.evaluate(last);
         }
     }
 
-    fn judge(&mut self, subject: Subject) {
-        if subject.is_doubtful() && !self.is_again && self.confirmed < AGAIN_MAX {
-            return self.again.push(subject.path);
+    fn evaluate(&mut self, object: ObjectHealth) {
+        if object.needs_recheck() && !self.is_rechecking && self.confirmed < RECHECKS_MAX {
+            return self.rechecks.push(object.path);
         }
-        self.confirmed += usize::from(subject.is_doubtful());
-        for disk in subject.lacking.keys() {
-            *self.lacking.entry(*disk).or_default() += 1;
+        self.confirmed += usize::from(object.needs_recheck());
+        for disk in object.missing_shards.keys() {
+            *self.missing_by_disk.entry(*disk).or_default() += 1;
         }
-        if !subject.is_lost {
-            self.weakened += u64::from(subject.lacks_disks || !subject.lacking.is_empty());
+        if !object.is_lost {
+            self.degraded += u64::from(object.lacks_disks || !object.missing_shards.is_empty());
             return;
         }
         self.unreadable += 1;
         if self.lost.len() < NAMED_MAX {
-            self.lost.push(Lost { path: subject.path, version: subject.version });
+            self.lost.push(LostObject { path: object.path, version: object.version });
         }
     }
 
-    /// Looks again at the doubtful objects, once there are enough of them.
-    pub(super) async fn look_again_if_due(&mut self) -> Result<(), StoreError> {
-        if self.again.len() < AGAIN_MAX { Ok(()) } else { self.finish().await }
+    pub(super) async fn recheck_if_queue_full(&mut self) -> Result<(), StoreError> {
+        if self.rechecks.len() < RECHECKS_MAX { Ok(()) } else { self.finish().await }
     }
 
-    /// Reads what is left to read, and then reads again whatever seemed to be wrong.
+    /// Probes the remaining blocks, then rechecks the objects that appeared damaged.
     pub(super) async fn finish(&mut self) -> Result<(), StoreError> {
-        self.look_at_rest().await;
-        if self.again.is_empty() {
+        self.flush().await;
+        if self.rechecks.is_empty() {
             return Ok(());
         }
-        sleep(self.pause).await;
-        self.is_again = true;
-        for path in std::mem::take(&mut self.again) {
-            // One that is gone was deleted meanwhile.
+        sleep(self.recheck_delay).await;
+        self.is_rechecking = true;
+        for path in std::mem::take(&mut self.rechecks) {
+            // Skip objects that have been deleted since.
             if let Some(record) = self.store.get(&path, Version::ABSENT).await? {
                 let head = Head::decode(&record.value).map_err(StoreError::from)?;
-                self.look_for(path, &head).await;
+                self.enqueue_object(path, &head).await;
             }
         }
-        self.look_at_rest().await;
-        self.is_again = false;
+        self.flush().await;
+        self.is_rechecking = false;
         Ok(())
     }
 }
 
-/// The data of an object on disks: the first block of each piece, and how many there are.
-fn pieces(head: &Head) -> Vec<(ShardId, u32)> {
-    let piece = |(data, stored): (DataId, &Stored)| {
+/// Returns the first block and the block count for each data ID of an object.
+fn block_runs(head: &Head) -> Vec<(ShardId, u32)> {
+    let run = |(data, stored): (DataId, &StoredData)| {
         let blocks = stored.bytes.div_ceil(u64::from(stored.block_bytes.max(1)));
         let first = ShardId { data, number: 0, code: stored.code().into(), shard: 0 };
         (first, u32::try_from(blocks).unwrap_or(u32::MAX))
     };
-    head.stored().map(piece).collect()
+    head.stored().map(run).collect()
 }
 
 fn is_old(upload: Uuid) -> bool {
-    let begun_unix_s = upload.get_timestamp().map(|begun| begun.to_unix().0);
-    begun_unix_s.is_some_and(|begun| begun.saturating_add(OLD_S) < clock::unix_s())
+    let created_unix_s = upload.get_timestamp().map(|created_at| created_at.to_unix().0);
+    created_unix_s.is_some_and(|created_at| created_at.saturating_add(STALE_UPLOAD_AGE_S) < clock::unix_s())
 }

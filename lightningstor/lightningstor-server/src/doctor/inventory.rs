@@ -8,45 +8,45 @@ use std::{
 use lightningstor_extents::{BlockId, DataId, DiskId};
 use tokio::task::yield_now;
 
-use super::probe::in_time;
+use super::probe::with_timeout;
 use crate::disks::Disks;
 
-/// Shards of a disk that are read to know how long they are. With more, the size of all is an estimate.
+/// The number of shards per disk that are read to measure their size. Beyond that, the total is extrapolated.
 const MEASURED_MAX: usize = 100;
 
-/// The blocks of a disk.
+/// A cursor over one disk's blocks.
 #[derive(Debug)]
 struct DiskBlocks {
     disk: DiskId,
-    /// Those that it has told last.
-    told: VecDeque<BlockId>,
-    /// Where it goes on.
-    behind: Option<BlockId>,
+    /// The unconsumed blocks of the last page.
+    buffer: VecDeque<BlockId>,
+    /// The cursor for the next page.
+    after: Option<BlockId>,
     has_ended: bool,
-    /// Why it does not tell more.
+    /// The error that ended the listing early.
     error: Option<String>,
 }
 
-/// The blocks of all disks.
+/// Merges the block listings of all disks.
 #[derive(Debug)]
 pub(super) struct Inventory {
     disks: Disks,
     listings: Vec<DiskBlocks>,
-    /// The data that was told last. The rest of a long piece may follow.
+    /// The last data ID returned. More of its blocks may follow on the next page.
     last: Option<DataId>,
 }
 
-/// Data that is on disks, in order, and whether a record names it.
+/// A sorted batch of data IDs found on disks, each marked once a record references it.
 #[derive(Debug)]
-pub(super) struct Unnamed {
+pub(super) struct DataBatch {
     data: Vec<DataId>,
-    is_named: Vec<bool>,
+    is_referenced: Vec<bool>,
 }
 
-/// Data that nothing needs.
+/// Totals of unreferenced data.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct LeftOver {
-    /// Pieces.
+pub(super) struct OrphanTotals {
+    /// The number of data IDs.
     pub(super) data: u64,
     /// Bytes on the disks.
     pub(super) bytes: u64,
@@ -54,87 +54,89 @@ pub(super) struct LeftOver {
 
 impl DiskBlocks {
     fn new(disk: DiskId) -> Self {
-        Self { disk, told: VecDeque::new(), behind: None, has_ended: false, error: None }
+        Self { disk, buffer: VecDeque::new(), after: None, has_ended: false, error: None }
     }
 
-    /// The data that the next block is of.
-    async fn next_data(&mut self, disks: &Disks) -> Option<DataId> {
-        while self.told.is_empty() && !self.has_ended {
-            match in_time(disks.list(self.disk, self.behind, &[])).await {
-                Ok(listed) => {
-                    (self.behind, self.has_ended) = (listed.next_behind, listed.next_behind.is_none());
-                    self.told = listed.blocks.into();
+    /// Peeks at the data ID of the next block.
+    async fn peek_data(&mut self, disks: &Disks) -> Option<DataId> {
+        while self.buffer.is_empty() && !self.has_ended {
+            match with_timeout(disks.list(self.disk, self.after, &[])).await {
+                Ok(page) => {
+                    self.after = page.next_after;
+                    self.has_ended = page.next_after.is_none();
+                    self.buffer = page.blocks.into();
                 }
                 Err(error) => {
-                    (self.error, self.has_ended) = (Some(error.to_string()), true);
+                    self.error = Some(error.to_string());
+                    self.has_ended = true;
                 }
             }
-            // A disk of this process does not make anybody wait, and others want to get on as well.
+            // Listing a local disk never yields, so let other tasks run.
             yield_now().await;
         }
-        self.told.front().map(|block| block.data)
+        self.buffer.front().map(|block| block.data)
     }
 
-    /// Passes over a piece of data, as far as it was told.
-    fn pass(&mut self, data: DataId) {
-        while self.told.front().is_some_and(|block| block.data <= data) {
-            self.told.pop_front();
+    /// Skips the buffered blocks up to and including those of `data`.
+    fn skip_through(&mut self, data: DataId) {
+        while self.buffer.front().is_some_and(|block| block.data <= data) {
+            self.buffer.pop_front();
         }
     }
 
-    /// The blocks of a piece of data, which comes after all that were asked for before.
+    /// Returns the blocks of `data`. Calls must be in ascending ID order.
     async fn blocks_of(&mut self, disks: &Disks, data: DataId) -> Vec<BlockId> {
-        if !self.has_ended && self.told.back().is_none_or(|last| last.data < data) {
-            self.told.clear();
-            self.behind = last_before(data);
+        if !self.has_ended && self.buffer.back().is_none_or(|last| last.data < data) {
+            self.buffer.clear();
+            self.after = last_before(data);
         }
         let mut blocks = Vec::new();
-        while self.next_data(disks).await.is_some_and(|next| next <= data) {
-            blocks.extend(self.told.pop_front().filter(|block| block.data == data));
+        while self.peek_data(disks).await.is_some_and(|next| next <= data) {
+            blocks.extend(self.buffer.pop_front().filter(|block| block.data == data));
         }
         blocks
     }
 }
 
-/// The last block that there could be before all of a piece of data.
+/// The greatest possible block ID before the blocks of `data`.
 fn last_before(data: DataId) -> Option<BlockId> {
     let before = u128::from_be_bytes(data.0).checked_sub(1)?;
     Some(BlockId { data: DataId(before.to_be_bytes()), index: u32::MAX })
 }
 
 impl Inventory {
-    /// Those of all disks that have data.
+    /// Starts listing every readable disk.
     pub(super) fn new(disks: &Disks) -> Self {
-        let listings = disks.cluster().view().with_data().map(DiskBlocks::new).collect();
+        let listings = disks.cluster().view().readable_disks().map(DiskBlocks::new).collect();
         Self { disks: disks.clone(), listings, last: None }
     }
 
-    /// The next pieces of data, so many at most; none: there are no more.
-    pub(super) async fn next(&mut self, limit: usize) -> Unnamed {
+    /// Returns up to `limit` more data IDs. An empty batch marks the end.
+    pub(super) async fn next(&mut self, limit: usize) -> DataBatch {
         let mut data = Vec::new();
         while data.len() < limit {
             let mut next: Option<DataId> = None;
             for listing in &mut self.listings {
-                if let Some(first) = listing.next_data(&self.disks).await {
+                if let Some(first) = listing.peek_data(&self.disks).await {
                     next = Some(next.map_or(first, |next| next.min(first)));
                 }
             }
             let Some(next) = next else { break };
-            self.listings.iter_mut().for_each(|listing| listing.pass(next));
+            self.listings.iter_mut().for_each(|listing| listing.skip_through(next));
             if self.last.replace(next) != Some(next) {
                 data.push(next);
             }
         }
-        Unnamed { is_named: vec![false; data.len()], data }
+        DataBatch { is_referenced: vec![false; data.len()], data }
     }
 
-    /// Disks that did not tell everything, and why.
-    pub(super) fn silent(&self) -> BTreeMap<DiskId, String> {
+    /// The disks whose listings failed, with the errors.
+    pub(super) fn errors(&self) -> BTreeMap<DiskId, String> {
         self.listings.iter().filter_map(|listing| Some((listing.disk, listing.error.clone()?))).collect()
     }
 }
 
-impl Unnamed {
+impl DataBatch {
     pub(super) fn len(&self) -> usize {
         self.data.len()
     }
@@ -143,44 +145,48 @@ impl Unnamed {
         self.data.is_empty()
     }
 
-    /// A record names this data.
-    pub(super) fn name(&mut self, data: DataId) {
-        if let Ok(at) = self.data.binary_search(&data) {
-            self.is_named[at] = true;
+    pub(super) fn mark_referenced(&mut self, data: DataId) {
+        if let Ok(index) = self.data.binary_search(&data) {
+            self.is_referenced[index] = true;
         }
     }
 
-    /// What no record has named.
-    pub(super) fn left(&self) -> Vec<DataId> {
-        let all = self.data.iter().zip(&self.is_named);
-        all.filter(|(_, is_named)| !**is_named).map(|(data, _)| *data).collect()
+    pub(super) fn unreferenced(&self) -> Vec<DataId> {
+        let all = self.data.iter().zip(&self.is_referenced);
+        all.filter(|(_, is_referenced)| !**is_referenced).map(|(data, _)| *data).collect()
     }
 }
 
-impl AddAssign for LeftOver {
+impl AddAssign for OrphanTotals {
     fn add_assign(&mut self, other: Self) {
         self.data += other.data;
         self.bytes += other.bytes;
     }
 }
 
-/// Which of these pieces of data, in order, are still on the disks, and their bytes. Deletions that were under way are over by now.
-pub(super) async fn left_over(disks: &Disks, data: &[DataId]) -> (Vec<DataId>, u64) {
-    let (mut is_there, mut bytes) = (vec![false; data.len()], 0);
-    let with_data: Vec<_> = disks.cluster().view().with_data().collect();
-    for disk in with_data {
-        let (mut listing, mut shards, mut sizes) = (DiskBlocks::new(disk), 0_u64, Vec::new());
-        for (at, data) in data.iter().enumerate() {
+/// Returns those of the sorted data IDs that are still on disks, and their total size. Deletions that were in
+/// flight have finished by now.
+pub(super) async fn confirm_orphans(disks: &Disks, data: &[DataId]) -> (Vec<DataId>, u64) {
+    let mut is_present = vec![false; data.len()];
+    let mut bytes = 0;
+    let readable_disks: Vec<_> = disks.cluster().view().readable_disks().collect();
+    for disk in readable_disks {
+        let mut listing = DiskBlocks::new(disk);
+        let mut shards = 0_u64;
+        let mut sizes = Vec::new();
+        for (index, data) in data.iter().enumerate() {
             for block in listing.blocks_of(disks, *data).await {
-                (is_there[at], shards) = (true, shards + 1);
+                is_present[index] = true;
+                shards += 1;
                 if sizes.len() < MEASURED_MAX
-                    && let Ok(read) = in_time(disks.read(disk, block, 0..usize::MAX)).await
+                    && let Ok(shard) = with_timeout(disks.read(disk, block, 0..usize::MAX)).await
                 {
-                    sizes.push(read.len() as u64);
+                    sizes.push(shard.len() as u64);
                 }
             }
         }
         bytes += shards * sizes.iter().sum::<u64>() / (sizes.len() as u64).max(1);
     }
-    (data.iter().zip(is_there).filter_map(|(data, is_there)| is_there.then_some(*data)).collect(), bytes)
+    let orphans = data.iter().zip(is_present).filter_map(|(data, is_present)| is_present.then_some(*data));
+    (orphans.collect(), bytes)
 }

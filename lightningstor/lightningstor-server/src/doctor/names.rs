@@ -1,4 +1,4 @@
-//! Buckets and keys of the objects that records belong to.
+//! Resolves record keys to bucket names and object keys.
 
 use std::collections::BTreeMap;
 
@@ -8,25 +8,28 @@ use uuid::Uuid;
 
 use crate::metadata::{ServiceStore, head::VersionId, keys, records::BucketRecord};
 
-/// An object that cannot be read, or a part of an upload: where its record is, and which version it is.
+/// The record key and version of an unreadable object or upload part.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Lost {
+pub(super) struct LostObject {
     pub(super) path: String,
     pub(super) version: VersionId,
 }
 
-/// Names all of them. Records have only the id of a bucket, and parts only that of their upload.
-pub(super) async fn names(store: &ServiceStore, lost: &[Lost]) -> Result<Vec<UnreadableObject>, StoreError> {
+/// Resolves the names of lost objects. Record keys contain only a bucket ID, or for parts an upload ID.
+pub(super) async fn resolve_names(
+    store: &ServiceStore,
+    lost: &[LostObject],
+) -> Result<Vec<UnreadableObject>, StoreError> {
     if lost.is_empty() {
         return Ok(Vec::new());
     }
     let buckets = buckets(store).await?;
-    let is_part = lost.iter().any(|lost| upload_of(&lost.path).is_some());
-    let uploads = if is_part { uploads(store).await? } else { BTreeMap::new() };
-    let name = |lost: &Lost| {
-        let upload = upload_of(&lost.path);
+    let has_parts = lost.iter().any(|lost| upload_id_of_part(&lost.path).is_some());
+    let uploads = if has_parts { uploads(store).await? } else { BTreeMap::new() };
+    let name = |lost: &LostObject| {
+        let upload = upload_id_of_part(&lost.path);
         let path = upload.and_then(|upload| uploads.get(&upload)).unwrap_or(&lost.path);
-        let (bucket, key) = place(path).unwrap_or_default();
+        let (bucket, key) = parse_object_path(path).unwrap_or_default();
         UnreadableObject {
             bucket: buckets.get(&bucket).cloned().unwrap_or_default(),
             key,
@@ -37,21 +40,21 @@ pub(super) async fn names(store: &ServiceStore, lost: &[Lost]) -> Result<Vec<Unr
     Ok(lost.iter().map(name).collect())
 }
 
-/// The upload that a part is of.
-fn upload_of(path: &str) -> Option<Uuid> {
+fn upload_id_of_part(path: &str) -> Option<Uuid> {
     path.strip_prefix(keys::PARTS)?.split('/').next()?.parse().ok()
 }
 
-/// The bucket, and the key there, of an object, a version or an upload.
-fn place(path: &str) -> Option<(Uuid, String)> {
-    let (folder, rest) = path.strip_prefix(keys::PREFIX)?.split_once('/')?;
+/// Extracts the bucket ID and object key from the record key of an object, version or upload.
+fn parse_object_path(path: &str) -> Option<(Uuid, String)> {
+    let (kind, rest) = path.strip_prefix(keys::PREFIX)?.split_once('/')?;
     let (bucket, key) = rest.split_once('/')?;
-    let key = if folder == "objects" { key.to_owned() } else { keys::key_of_version(key) };
+    let key = if kind == "objects" { key.to_owned() } else { keys::key_of_version(key) };
     Some((bucket.parse().ok()?, key))
 }
 
 async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
-    let (mut buckets, mut token) = (BTreeMap::new(), None);
+    let mut buckets = BTreeMap::new();
+    let mut token = None;
     loop {
         let page = store.page(&Scan::under(keys::BUCKETS), token.as_ref()).await?;
         for record in page.records {
@@ -65,14 +68,15 @@ async fn buckets(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreEr
     }
 }
 
-/// Where the record of each upload is.
+/// Maps each upload ID to its record key.
 async fn uploads(store: &ServiceStore) -> Result<BTreeMap<Uuid, String>, StoreError> {
-    let (mut uploads, mut token) = (BTreeMap::new(), None);
+    let mut uploads = BTreeMap::new();
+    let mut token = None;
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(format!("{}uploads/", keys::PREFIX)) };
     loop {
         let page = store.page(&scan, token.as_ref()).await?;
-        let found = page.records.into_iter();
-        uploads.extend(found.filter_map(|record| Some((keys::upload_id(&record.key)?, record.key))));
+        let records = page.records.into_iter();
+        uploads.extend(records.filter_map(|record| Some((keys::upload_id(&record.key)?, record.key))));
         token = page.next;
         if token.is_none() {
             return Ok(uploads);
@@ -85,16 +89,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_of_an_object_a_version_or_an_upload_has_its_bucket_and_its_key() {
-        let (bucket, id) = (Uuid::now_v7(), Uuid::now_v7());
+    fn record_keys_resolve_to_bucket_and_key() {
+        let bucket = Uuid::now_v7();
+        let id = Uuid::now_v7();
         for key in ["a", "a/b", "//", "a\0b"] {
-            let place_of = |path: String| place(&path);
-            let wanted = Some((bucket, key.to_owned()));
-            assert_eq!(place_of(keys::object(bucket, key)), wanted);
-            assert_eq!(place_of(keys::version(bucket, key, 7)), wanted);
-            assert_eq!(place_of(keys::upload(bucket, key, id)), wanted);
+            let parse = |path: String| parse_object_path(&path);
+            let expected = Some((bucket, key.to_owned()));
+            assert_eq!(parse(keys::object(bucket, key)), expected);
+            assert_eq!(parse(keys::version(bucket, key, 7)), expected);
+            assert_eq!(parse(keys::upload(bucket, key, id)), expected);
         }
-        assert_eq!(upload_of(&keys::part(id, 3)), Some(id));
-        assert_eq!(upload_of(&keys::object(bucket, "a")), None);
+        assert_eq!(upload_id_of_part(&keys::part(id, 3)), Some(id));
+        assert_eq!(upload_id_of_part(&keys::object(bucket, "a")), None);
     }
 }

@@ -1,6 +1,7 @@
-//! Orphans: data on disks that no record names. It stays until an operator recovers or discards it.
+//! Orphans: data on disks that no record references. It is kept until an operator recovers or discards it.
 //!
-//! Each such decision compares and rewrites one record, which was read before the search. So no data gets two owners.
+//! Each decision does a compare-and-swap on one guard record, which was read before the search, so data never
+//! gets two owners.
 
 use std::collections::BTreeSet;
 
@@ -13,30 +14,30 @@ use uuid::Uuid;
 
 use super::{
     Doctor,
-    inventory::{Inventory, left_over},
+    inventory::{Inventory, confirm_orphans},
 };
 use crate::{
     commits::Change,
-    data::{Manifest, bury_data},
-    metadata::{head::Head, keys, records::DeadRecord},
+    data::{Manifest, schedule_deletion},
+    metadata::{head::Head, keys, records::GarbageRecord},
     objects::{ObjectError, Objects},
     system,
 };
 
-/// The orphans that a request has yet to go through.
+/// The orphans that a request has yet to process.
 #[derive(Debug)]
 pub(crate) struct Orphans {
     objects: Objects,
     request: ResolveOrphansRequest,
-    left: BTreeSet<DataId>,
-    /// Version of [`keys::ORPHANS`] at which all of them are still orphans.
+    remaining: BTreeSet<DataId>,
+    /// The version of [`keys::ORPHANS`] at which the remaining data is known to be orphaned.
     guard: Version,
 }
 
 #[derive(Debug, thiserror::Error)]
 enum OrphanError {
     #[error("it has no manifest: it belongs to an unfinished upload, or an earlier release wrote it")]
-    Nameless,
+    NoManifest,
     #[error("its project has no bucket {0}; create that, or name another one with --bucket")]
     NoBucket(String),
     #[error("some of its parts are gone")]
@@ -51,14 +52,14 @@ impl<E: Into<ObjectError>> From<E> for OrphanError {
     fn from(error: E) -> Self {
         match error.into() {
             ObjectError::NoUpload => Self::Incomplete,
-            ObjectError::TooLate => Self::Contended,
+            ObjectError::ClaimLost => Self::Contended,
             error => Self::Object(error),
         }
     }
 }
 
 impl Doctor {
-    /// Searches all disks.
+    /// Searches all disks for orphans.
     pub(crate) async fn orphans(
         &self,
         objects: Objects,
@@ -68,45 +69,49 @@ impl Doctor {
             .store
             .get(keys::ORPHANS, Version::ABSENT)
             .await?
-            .map_or(Version::ABSENT, |found| found.version);
-        let (mut listings, mut left) = (Inventory::new(&self.disks), BTreeSet::new());
+            .map_or(Version::ABSENT, |record| record.version);
+        let mut inventory = Inventory::new(&self.disks);
+        let mut remaining = BTreeSet::new();
         request.ids.sort_unstable();
         loop {
-            let mut unnamed = listings.next(self.pieces_max).await;
-            if unnamed.is_empty() {
-                return Ok(Orphans { objects, request, left, guard });
+            let mut batch = inventory.next(self.batch_ids_max).await;
+            if batch.is_empty() {
+                return Ok(Orphans { objects, request, remaining, guard });
             }
-            if !self.read_records(&mut unnamed, None).await? {
+            if !self.mark_references(&mut batch, None).await? {
                 return Err(StoreError::unavailable(
                     "the records changed faster than they were read; try again",
                 ));
             }
-            left.extend(left_over(&self.disks, &unnamed.left()).await.0);
+            remaining.extend(confirm_orphans(&self.disks, &batch.unreferenced()).await.0);
         }
     }
 }
 
 impl Orphans {
-    /// Does what was requested with the next orphan. The newest piece of an object comes first, and has its manifest.
+    /// Applies the requested action to the next orphan. The newest data ID of an object comes first, because
+    /// it has the manifest.
     pub(crate) async fn next(&mut self) -> Option<Orphan> {
         loop {
-            let id = *self.left.last()?;
+            let id = *self.remaining.last()?;
             let manifest = self.objects.data.read_manifest(id).await;
             let object = manifest.and_then(|manifest| Some((Head::decode(&manifest.head).ok()?, manifest)));
-            let pieces = object.iter().flat_map(|(head, _)| head.stored().map(|(data, _)| data));
-            let pieces: BTreeSet<_> = pieces.chain([id]).collect();
-            let (own, earlier): (Vec<_>, Vec<_>) =
-                pieces.into_iter().partition(|data| self.left.remove(data));
+            let data_ids = object.iter().flat_map(|(head, _)| head.stored().map(|(data, _)| data));
+            let data_ids: BTreeSet<_> = data_ids.chain([id]).collect();
+            let (orphaned_ids, earlier_ids): (Vec<_>, Vec<_>) =
+                data_ids.into_iter().partition(|data| self.remaining.remove(data));
             let mut orphan = describe(id, object.as_ref());
             if !self.request.is_all && self.request.ids.binary_search(&orphan.id).is_err() {
                 continue;
             }
             let outcome = match (self.request.action(), object) {
                 (OrphanAction::Unspecified, _) => Ok(()),
-                (OrphanAction::Discard, _) => self.discard(&DeadRecord::of(&own, orphan.bytes)).await,
-                (OrphanAction::Recover, None) => Err(OrphanError::Nameless),
+                (OrphanAction::Discard, _) => {
+                    self.discard(&GarbageRecord::new(&orphaned_ids, orphan.bytes)).await
+                }
+                (OrphanAction::Recover, None) => Err(OrphanError::NoManifest),
                 (OrphanAction::Recover, Some(object)) => {
-                    Box::pin(self.recover(object, earlier, &mut orphan)).await
+                    Box::pin(self.recover(object, earlier_ids, &mut orphan)).await
                 }
             };
             orphan.error = outcome.err().map(|error| chain(&error).to_string()).unwrap_or_default();
@@ -114,10 +119,10 @@ impl Orphans {
         }
     }
 
-    async fn discard(&mut self, dead: &DeadRecord) -> Result<(), OrphanError> {
+    async fn discard(&mut self, garbage: &GarbageRecord) -> Result<(), OrphanError> {
         let mut change = Change::default();
         self.add_guard(&mut change)?;
-        bury_data(dead, &mut change);
+        schedule_deletion(garbage, &mut change);
         self.guard = self.objects.commits.try_commit(change).await?.ok_or(OrphanError::Contended)?;
         Ok(())
     }
@@ -125,35 +130,35 @@ impl Orphans {
     async fn recover(
         &mut self,
         (mut head, manifest): (Head, Manifest),
-        earlier: Vec<DataId>,
+        earlier_ids: Vec<DataId>,
         orphan: &mut Orphan,
     ) -> Result<(), OrphanError> {
-        let is_chosen = !self.request.bucket.is_empty();
-        let name = if is_chosen { &self.request.bucket } else { &manifest.bucket }.clone();
-        let bucket = self.objects.catalog.bucket_now(&name).await?;
+        let has_explicit_bucket = !self.request.bucket.is_empty();
+        let name = if has_explicit_bucket { &self.request.bucket } else { &manifest.bucket }.clone();
+        let bucket = self.objects.catalog.fetch_bucket(&name).await?;
         let is_migrated = bucket.as_ref().is_some_and(|bucket| {
             bucket.record.project == SYSTEM_PROJECT || bucket.record.rejects_system_objects
         });
-        let bucket = bucket.filter(|bucket| is_chosen || bucket.record.project == manifest.project);
+        let bucket = bucket.filter(|bucket| has_explicit_bucket || bucket.record.project == manifest.project);
         // The object may have been written before the migration, or before it was repeated after a restore.
         let is_system =
             manifest.project == SYSTEM_PROJECT || is_migrated && system::is_system_object(&manifest.key);
-        let bucket = match is_system && !is_chosen {
+        let bucket = match is_system && !has_explicit_bucket {
             true => system::find_bucket(&self.objects.catalog, &name).await?.or(bucket),
             false => bucket,
         };
         let bucket = bucket.ok_or_else(|| OrphanError::NoBucket(name.clone()))?;
         head.details.lock = head.details.lock.filter(|_| bucket.record.lock.is_some());
-        let mut along = self.objects.take_parts(&manifest, earlier.into_iter().collect()).await?;
-        let token = self.add_guard(&mut along)?;
+        let mut change = self.objects.take_parts(&manifest, earlier_ids.into_iter().collect()).await?;
+        let token = self.add_guard(&mut change)?;
         let suffix = format!(".recovered-{}", orphan.id);
         let name = bucket.name.clone();
-        orphan.key = self.objects.recover(bucket, &manifest.key, &suffix, &head, &along).await?;
+        orphan.key = self.objects.recover(bucket, &manifest.key, &suffix, &head, &change).await?;
         orphan.bucket = name;
-        // With somebody else's token there, the guard stays behind, and the next decision fails.
-        let written = self.objects.store.fetch(keys::ORPHANS).await?;
-        if written.decode::<Token>()? == token {
-            self.guard = written.version;
+        // If another request has replaced the token, keep the stale version so that the next decision fails.
+        let guard_record = self.objects.store.fetch(keys::ORPHANS).await?;
+        if guard_record.decode::<Token>()? == token {
+            self.guard = guard_record.version;
         }
         Ok(())
     }
@@ -168,7 +173,7 @@ impl Orphans {
     }
 }
 
-/// Tells who wrote [`keys::ORPHANS`] last.
+/// Identifies the last writer of [`keys::ORPHANS`].
 #[derive(Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct Token {
     id: Uuid,
@@ -182,7 +187,7 @@ impl metadata_store::Entity for Token {
 fn describe(id: DataId, object: Option<&(Head, Manifest)>) -> Orphan {
     let written_unix_s = Uuid::from_bytes(id.0).get_timestamp().map_or(0, |time| time.to_unix().0);
     let written_unix_ms = (written_unix_s * 1_000).try_into().unwrap_or(0);
-    let nameless = Orphan { id: id.to_string(), written_unix_ms, ..Orphan::default() };
-    let Some((head, Manifest { bucket, key, .. })) = object else { return nameless };
-    Orphan { bucket: bucket.clone(), key: key.clone(), bytes: head.listed.bytes, ..nameless }
+    let orphan = Orphan { id: id.to_string(), written_unix_ms, ..Orphan::default() };
+    let Some((head, Manifest { bucket, key, .. })) = object else { return orphan };
+    Orphan { bucket: bucket.clone(), key: key.clone(), bytes: head.summary.bytes, ..orphan }
 }

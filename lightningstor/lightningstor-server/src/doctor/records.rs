@@ -1,48 +1,48 @@
-//! All records, page by page, and the data on disks that each of them names.
+//! Scans all records and extracts the data IDs that each references.
 
 use bytes::Bytes;
 use lightningstor_extents::DataId;
 use metadata_store::{MetadataStore as _, Record, Scan, StoreError, Token, Version};
 use uuid::Uuid;
 
-use crate::metadata::{ServiceStore, head::Head, keys, records::DeadRecord};
+use crate::metadata::{ServiceStore, head::Head, keys, records::GarbageRecord};
 
-/// Enough of most heads to know their data.
-const BEGINNING_BYTES: usize = 1 << 10;
+/// Most heads list their data IDs within this prefix.
+const VALUE_PREFIX_BYTES: usize = 1 << 10;
 
-/// The data that a record names.
+/// A record, decoded as far as the integrity check needs.
 #[derive(Debug)]
-pub(super) enum Said {
-    /// An object has it, or a former version of one.
+pub(super) enum ScannedRecord {
+    /// A current or noncurrent object version.
     Object(Box<Head>),
-    /// A part of an upload has it.
+    /// A part of a multipart upload.
     Part(Uuid, Box<Head>),
-    /// Nothing needs it, or nothing yet.
-    Dead(Vec<DataId>),
-    /// An upload in parts was begun.
+    /// Garbage, or a write intent.
+    Garbage(Vec<DataId>),
+    /// A multipart upload in progress.
     Upload(Uuid),
     /// An upload was completed or aborted, and its parts are deleted soon.
     EndedUpload(Uuid),
-    Nothing,
+    Other,
 }
 
-/// All records, in order. They are read as they were at one moment, unless that takes longer than the store remembers it.
+/// Scans all records in key order, at one revision unless that revision is compacted during the scan.
 #[derive(Debug)]
-pub(super) struct Records<'a> {
+pub(super) struct RecordScanner<'a> {
     store: &'a ServiceStore,
     scan: Scan,
     token: Option<Token>,
     has_ended: bool,
-    pub(super) is_of_one_moment: bool,
+    pub(super) is_consistent: bool,
 }
 
-impl<'a> Records<'a> {
+impl<'a> RecordScanner<'a> {
     pub(super) fn new(store: &'a ServiceStore) -> Self {
-        let scan = Scan { value_bytes_max: Some(BEGINNING_BYTES), ..Scan::under(keys::PREFIX) };
-        Self { store, scan, token: None, has_ended: false, is_of_one_moment: true }
+        let scan = Scan { value_bytes_max: Some(VALUE_PREFIX_BYTES), ..Scan::under(keys::PREFIX) };
+        Self { store, scan, token: None, has_ended: false, is_consistent: true }
     }
 
-    /// The next ones; `None`: there are no more.
+    /// Returns the next page, or `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Record>>, StoreError> {
         if self.has_ended {
             return Ok(None);
@@ -51,7 +51,7 @@ impl<'a> Records<'a> {
         if let Err(StoreError::TooOld { .. }) = page
             && let Some(token) = self.token.take()
         {
-            self.is_of_one_moment = false;
+            self.is_consistent = false;
             self.scan.from = Bytes::copy_from_slice(token.start());
             page = self.store.page(&self.scan, None).await;
         }
@@ -61,44 +61,44 @@ impl<'a> Records<'a> {
         Ok(Some(page.records))
     }
 
-    /// What a record names. The whole record is read if its beginning is not enough.
-    pub(super) async fn said(&mut self, record: &Record) -> Result<Said, StoreError> {
-        if let Some(said) = Said::of(&record.key, &record.value) {
-            return Ok(said);
+    /// Decodes a scanned record, fetching its whole value if the prefix is not enough.
+    pub(super) async fn decode(&mut self, record: &Record) -> Result<ScannedRecord, StoreError> {
+        if let Some(decoded) = ScannedRecord::parse(&record.key, &record.value) {
+            return Ok(decoded);
         }
-        let whole = self.store.get(&record.key, Version::ABSENT).await?;
-        self.is_of_one_moment &= whole.as_ref().is_some_and(|whole| whole.version == record.version);
-        let Some(whole) = whole else { return Ok(Said::Nothing) };
-        let said = Said::of(&whole.key, &whole.value);
-        said.ok_or_else(|| StoreError::corrupt(whole.key, "it has no data ID"))
+        let full_record = self.store.get(&record.key, Version::ABSENT).await?;
+        self.is_consistent &=
+            full_record.as_ref().is_some_and(|full_record| full_record.version == record.version);
+        let Some(full_record) = full_record else { return Ok(ScannedRecord::Other) };
+        let decoded = ScannedRecord::parse(&full_record.key, &full_record.value);
+        decoded.ok_or_else(|| StoreError::corrupt(full_record.key, "it has no data ID"))
     }
 }
 
-impl Said {
-    /// What a record names, if its beginning is enough to tell.
-    fn of(key: &str, value: &Bytes) -> Option<Self> {
+impl ScannedRecord {
+    /// Returns `None` if the value is truncated or invalid.
+    fn parse(key: &str, value: &Bytes) -> Option<Self> {
         let head = || Head::decode(value).ok().map(Box::new);
-        // As the table in `metadata::keys` has them.
-        let (folder, rest) = key.strip_prefix(keys::PREFIX)?.split_once('/').unwrap_or_default();
-        Some(match folder {
+        // The prefixes are listed in `metadata::keys`.
+        let (kind, rest) = key.strip_prefix(keys::PREFIX)?.split_once('/').unwrap_or_default();
+        Some(match kind {
             "objects" | "versions" => Self::Object(head()?),
             "parts" => Self::Part(rest.split('/').next()?.parse().ok()?, head()?),
             "dead" | "released" | "retained" | "missed" => {
-                let dead: DeadRecord = metadata_store::decode(key, value).ok()?;
-                Self::Dead(dead.ids())
+                let garbage: GarbageRecord = metadata_store::decode(key, value).ok()?;
+                Self::Garbage(garbage.ids())
             }
             "uploads" => Self::Upload(keys::upload_id(rest)?),
             "ended-uploads" => Self::EndedUpload(rest.parse().ok()?),
-            _ => Self::Nothing,
+            _ => Self::Other,
         })
     }
 
-    /// The data that it names.
-    pub(super) fn data(&self) -> Vec<DataId> {
+    pub(super) fn data_ids(&self) -> Vec<DataId> {
         match self {
             Self::Object(head) | Self::Part(_, head) => head.stored().map(|(data, _)| data).collect(),
-            Self::Dead(data) => data.clone(),
-            Self::Upload(_) | Self::EndedUpload(_) | Self::Nothing => Vec::new(),
+            Self::Garbage(data) => data.clone(),
+            Self::Upload(_) | Self::EndedUpload(_) | Self::Other => Vec::new(),
         }
     }
 }

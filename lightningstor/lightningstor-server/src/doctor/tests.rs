@@ -1,4 +1,4 @@
-//! What is found in a cluster whose disks are all in one process, with nothing wrong and with everything that can be.
+//! Tests the integrity check on healthy and damaged single-process clusters.
 
 use bytes::Bytes;
 use lightningstor_extents::DataId;
@@ -11,9 +11,9 @@ use crate::{
     blocks::Block,
     commits::Change,
     metadata::{
-        head::{Details, Head, KeptAs, Listed, Stored},
+        head::{Details, Head, HeadSummary, StoredCode, StoredData},
         keys,
-        records::{BucketRecord, DeadRecord},
+        records::{BucketRecord, GarbageRecord},
     },
     placement::ErasureCode,
     test_cluster::TestCluster,
@@ -21,133 +21,144 @@ use crate::{
 
 const BUCKET: Uuid = Uuid::from_u128(1);
 
-async fn put(site: &TestCluster, key: String, value: Bytes) {
+async fn put(cluster: &TestCluster, key: String, value: Bytes) {
     let writes = vec![Write::Put { key, value }];
-    site.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
+    cluster.commits.commit(Change { writes, ..Change::default() }).await.unwrap();
 }
 
-/// A cluster with a bucket.
-async fn site(disks: usize, wanted: ErasureCode) -> TestCluster {
-    let site = TestCluster::new(disks, wanted).await;
-    site.settled().await;
+async fn cluster_with_bucket(disks: usize, code: ErasureCode) -> TestCluster {
+    let cluster = TestCluster::new(disks, code).await;
+    cluster.settled().await;
     let bucket = BucketRecord { id: BUCKET, ..BucketRecord::default() };
-    put(&site, keys::bucket("backups"), metadata_store::encode(&bucket).unwrap()).await;
-    site
+    put(&cluster, keys::bucket("backups"), metadata_store::encode(&bucket).unwrap()).await;
+    cluster
 }
 
 fn head(block: Block) -> Bytes {
     let bytes = block.bytes as u64;
     let data_id = Bytes::copy_from_slice(&block.data.0);
-    let stored = Stored { data_id, bytes, block_bytes: 4 << 20, code: KeptAs::from(block.code).into() };
+    let stored =
+        StoredData { data_id, bytes, block_bytes: 4 << 20, code: StoredCode::from(block.code).into() };
     let details = Details { stored: vec![stored], ..Details::default() };
-    Head { listed: Listed { bytes, ..Listed::default() }, details, inline: Bytes::new() }.encode()
+    Head { summary: HeadSummary { bytes, ..HeadSummary::default() }, details, inline: Bytes::new() }.encode()
 }
 
 /// Writes an object of one block.
-async fn write(site: &TestCluster, key: &str) -> DataId {
-    let (block, _) = site.write(20_000).await;
-    put(site, keys::object(BUCKET, key), head(block)).await;
+async fn write(cluster: &TestCluster, key: &str) -> DataId {
+    let (block, _) = cluster.write(20_000).await;
+    put(cluster, keys::object(BUCKET, key), head(block)).await;
     block.data
 }
 
-/// Leaves data to the dead, as an upload does when it begins.
-async fn announce(site: &TestCluster, data: DataId) {
-    let dead = DeadRecord::of(&[data], 0);
-    put(site, keys::dead(u64::from(u32::MAX), data), metadata_store::encode(&dead).unwrap()).await;
+/// Records data as garbage, as a write intent does.
+async fn record_intent(cluster: &TestCluster, data: DataId) {
+    let garbage = GarbageRecord::new(&[data], 0);
+    put(cluster, keys::garbage(u64::from(u32::MAX), data), metadata_store::encode(&garbage).unwrap()).await;
 }
 
 /// Deletes data from a disk without telling the cluster.
-async fn lose(site: &TestCluster, disk: usize, data: DataId) {
-    let disk = site.disks()[disk].disk();
+async fn lose_shards(cluster: &TestCluster, disk: usize, data: DataId) {
+    let disk = cluster.disks()[disk].disk();
     disk.delete(disk.blocks_of(data)).await.unwrap();
 }
 
-async fn examine(site: &TestCluster, pieces_max: usize, pace: Option<Throttle>) -> (Findings, Examined) {
-    let doctor = Doctor::new(site.store.clone(), site.blocks.disks().clone());
-    let doctor = Doctor { pieces_max, pause: Duration::from_millis(10), ..doctor };
-    let (telling, told) = watch::channel(Examined::default());
-    let findings = doctor.examine(pace, telling).await.unwrap();
-    let examined = *told.borrow();
-    (findings, examined)
+async fn examine(
+    cluster: &TestCluster,
+    batch_ids_max: usize,
+    throttle: Option<Throttle>,
+) -> (Findings, CheckProgress) {
+    let doctor = Doctor::new(cluster.store.clone(), cluster.blocks.disks().clone());
+    let doctor = Doctor { batch_ids_max, recheck_delay: Duration::from_millis(10), ..doctor };
+    let (sender, receiver) = watch::channel(CheckProgress::default());
+    let findings = doctor.examine(throttle, sender).await.unwrap();
+    let progress = *receiver.borrow();
+    (findings, progress)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_found_where_all_is_well_and_uploads_are_under_way() {
-    let site = site(4, ErasureCode::Copies).await;
+async fn healthy_cluster_with_running_uploads_has_no_findings() {
+    let cluster = cluster_with_bucket(4, ErasureCode::Copies).await;
     for number in 0..20 {
-        write(&site, &format!("photos/{number}")).await;
+        write(&cluster, &format!("photos/{number}")).await;
     }
-    // One that arrives, and a part of an upload.
-    announce(&site, site.write(20_000).await.0.data).await;
-    let part = site.write(20_000).await.0;
-    put(&site, keys::part(Uuid::now_v7(), 1), head(part)).await;
-    // All at once, a few at a time, and read as well.
-    for (pieces_max, pace) in [(1_000, None), (7, None), (1_000, Some(Throttle::new(u64::MAX)))] {
-        let (findings, examined) = examine(&site, pieces_max, pace).await;
+    // One upload in flight, and one part of a multipart upload.
+    record_intent(&cluster, cluster.write(20_000).await.0.data).await;
+    let part = cluster.write(20_000).await.0;
+    put(&cluster, keys::part(Uuid::now_v7(), 1), head(part)).await;
+    // One batch, several small batches, and a check that reads all data.
+    for (batch_ids_max, throttle) in [(1_000, None), (7, None), (1_000, Some(Throttle::new(u64::MAX)))] {
+        let (findings, progress) = examine(&cluster, batch_ids_max, throttle).await;
         assert_eq!(findings, Findings::default());
-        assert_eq!(examined, Examined { data: 22, objects: 20, bytes: 400_000 });
+        assert_eq!(progress, CheckProgress { data: 22, objects: 20, bytes: 400_000 });
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn object_is_weakened_by_each_lost_shard_until_it_cannot_be_read() {
-    let site = site(6, ErasureCode::FourAndTwo).await;
-    let (data, _) = (write(&site, "a/b").await, write(&site, "c").await);
+async fn lost_shards_make_object_degraded_then_unreadable() {
+    let cluster = cluster_with_bucket(6, ErasureCode::FourAndTwo).await;
+    let data = write(&cluster, "a/b").await;
+    write(&cluster, "c").await;
     let name = UnreadableObject {
         bucket: "backups".to_owned(),
         key: "a/b".to_owned(),
         version: "null".to_owned(),
         upload_id: String::new(),
     };
-    for (disks, weakened, unreadable) in [(1, 1, vec![]), (2, 1, vec![]), (3, 0, vec![name])] {
-        let found = lost_on(&site, disks, data).await;
-        assert_eq!((found.weakened_objects, found.unreadable_objects), (weakened, 1 - weakened), "{found:?}");
-        assert_eq!(found.unreadable, unreadable);
-        assert!(found.disks.iter().all(|disk| disk.lacking_objects == 1 && disk.error.is_empty()));
-        assert_eq!(found.left_over_data, 0);
+    for (disks, degraded, unreadable) in [(1, 1, vec![]), (2, 1, vec![]), (3, 0, vec![name])] {
+        let findings = findings_after_loss(&cluster, disks, data).await;
+        assert_eq!(
+            (findings.weakened_objects, findings.unreadable_objects),
+            (degraded, 1 - degraded),
+            "{findings:?}"
+        );
+        assert_eq!(findings.unreadable, unreadable);
+        assert!(findings.disks.iter().all(|disk| disk.lacking_objects == 1 && disk.error.is_empty()));
+        assert_eq!(findings.left_over_data, 0);
     }
 }
 
-/// What is found when so many disks have lost some data. A disk that was slow at the write may get it back at once.
-async fn lost_on(site: &TestCluster, disks: usize, data: DataId) -> Findings {
+/// Deletes `data` from the first `disks` disks and returns the findings. Retries, because a disk that was
+/// slow during the write may repair itself immediately.
+async fn findings_after_loss(cluster: &TestCluster, disks: usize, data: DataId) -> Findings {
     for _ in 0..20 {
         for disk in 0..disks {
-            lose(site, disk, data).await;
+            lose_shards(cluster, disk, data).await;
         }
-        let (findings, _) = examine(site, 1_000, None).await;
+        let (findings, _) = examine(cluster, 1_000, None).await;
         if findings.disks.len() == disks {
             return findings;
         }
     }
-    panic!("never are {disks} disks found without it")
+    panic!("the check never reported {disks} disks with missing shards")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_that_no_record_names_is_left_over() {
-    let site = site(3, ErasureCode::Copies).await;
-    write(&site, "a").await;
-    let left = [site.write(20_000).await.0.data, site.write(10_000).await.0.data];
-    write(&site, "b").await;
-    for pieces_max in [1, 3, 1_000] {
-        let (findings, _) = examine(&site, pieces_max, None).await;
-        let wanted = Findings { left_over_data: 2, left_over_bytes: 90_000, ..Findings::default() };
-        assert_eq!(findings, wanted);
+async fn unreferenced_data_is_reported_as_orphaned() {
+    let cluster = cluster_with_bucket(3, ErasureCode::Copies).await;
+    write(&cluster, "a").await;
+    let orphans = [cluster.write(20_000).await.0.data, cluster.write(10_000).await.0.data];
+    write(&cluster, "b").await;
+    for batch_ids_max in [1, 3, 1_000] {
+        let (findings, _) = examine(&cluster, batch_ids_max, None).await;
+        let expected = Findings { left_over_data: 2, left_over_bytes: 90_000, ..Findings::default() };
+        assert_eq!(findings, expected);
     }
-    for data in left {
-        announce(&site, data).await;
+    for data in orphans {
+        record_intent(&cluster, data).await;
     }
-    assert_eq!(examine(&site, 1_000, None).await.0, Findings::default());
+    assert_eq!(examine(&cluster, 1_000, None).await.0, Findings::default());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_that_nobody_has_completed_for_a_day_are_told() {
-    let site = site(1, ErasureCode::Copies).await;
-    // Version 7, and a moment of 1970.
-    let (old, new) = (Uuid::from_u128(0x7000_8000_0000_0000_0001), Uuid::now_v7());
+async fn uploads_older_than_a_day_are_reported() {
+    let cluster = cluster_with_bucket(1, ErasureCode::Copies).await;
+    // A UUIDv7 with a timestamp in 1970.
+    let old = Uuid::from_u128(0x7000_8000_0000_0000_0001);
+    let new = Uuid::now_v7();
     for upload in [old, new] {
-        put(&site, keys::upload(BUCKET, "film", upload), Bytes::from_static(b"{}")).await;
-        put(&site, keys::part(upload, 1), head(site.write(20_000).await.0)).await;
+        put(&cluster, keys::upload(BUCKET, "film", upload), Bytes::from_static(b"{}")).await;
+        put(&cluster, keys::part(upload, 1), head(cluster.write(20_000).await.0)).await;
     }
-    let wanted = Findings { old_uploads: 1, old_upload_bytes: 20_000, ..Findings::default() };
-    assert_eq!(examine(&site, 1_000, None).await.0, wanted);
+    let expected = Findings { old_uploads: 1, old_upload_bytes: 20_000, ..Findings::default() };
+    assert_eq!(examine(&cluster, 1_000, None).await.0, expected);
 }

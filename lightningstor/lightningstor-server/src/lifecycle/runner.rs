@@ -1,4 +1,4 @@
-//! Looks at all buckets that have rules, now and then. One process does it.
+//! Periodically applies the lifecycle rules of all buckets. Only the leader runs them.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -10,71 +10,71 @@ use photon_runtime::errors::chain;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Item, Moment, Rule, Verdict};
+use super::{EvaluationTime, Rule, Verdict, VersionInfo};
 use crate::{
     catalog::Bucket,
-    metadata::{head::Listed, records::UploadRecord},
-    objects::{Condition, History, ObjectError, Objects},
+    metadata::{head::HeadSummary, records::UploadRecord},
+    objects::{Condition, ObjectError, Objects, VersionQuery},
 };
 
-/// Versions that are looked at together.
-const PAGE: usize = 1_000;
+/// The number of versions listed per page.
+const PAGE_SIZE: usize = 1_000;
 
-/// Carries out the rules of all buckets.
+/// Applies the lifecycle rules of all buckets.
 #[derive(Debug)]
 pub(crate) struct Runner {
     pub(crate) objects: Objects,
-    pub(crate) every: Duration,
+    pub(crate) interval: Duration,
     pub(crate) day: Duration,
-    /// Whether this process does it.
-    pub(crate) acting: watch::Receiver<bool>,
+    /// Whether this process is the leader.
+    pub(crate) leadership: watch::Receiver<bool>,
 }
 
-/// A version, and what rules see of it.
-type Seen = (Item, Listed);
+/// A version to evaluate, and its listing entry.
+type Candidate = (VersionInfo, HeadSummary);
 
-/// What has to be known of a key while its versions are read, the newest first: there may be any number of them. The newest one is
-/// judged at the end, because others may change their places when it goes.
+/// Streams through a key's versions, newest first, in constant memory. The newest is evaluated last, because
+/// deleting it may move the records of the others.
 #[derive(Debug, Default)]
-struct Versions {
-    newest: Option<Seen>,
-    /// The last one that was read, if it is not the newest. The next page begins behind it, so it stays until then.
-    last: Option<Seen>,
+struct VersionWindow {
+    newest: Option<Candidate>,
+    /// The last noncurrent version read. It is held back because it may be the cursor for the next page.
+    last: Option<Candidate>,
 }
 
-impl Versions {
-    /// Takes in the next version; returns those that can be judged now.
-    fn add(&mut self, key: String, listed: Listed) -> Vec<Seen> {
+impl VersionWindow {
+    /// Adds the next version, and returns those that are ready for evaluation.
+    fn add(&mut self, key: String, summary: HeadSummary) -> Vec<Candidate> {
         let newer = self.last.as_ref().or(self.newest.as_ref()).filter(|(item, _)| item.key == key);
-        // Who writes or deletes meanwhile can have a version told twice. It would seem to be behind itself, and so to be old.
-        if newer.is_some_and(|(_, newer)| newer.turn <= listed.turn) {
+        // A concurrent write or delete can list a version twice. The duplicate would appear to be noncurrent.
+        if newer.is_some_and(|(_, newer)| newer.sequence <= summary.sequence) {
             return Vec::new();
         }
-        let behind = newer.map(|(item, newer)| {
-            let count = item.behind.map_or(0, |(count, _)| count.saturating_add(1));
+        let noncurrent = newer.map(|(item, newer)| {
+            let count = item.noncurrent.map_or(0, |(count, _)| count.saturating_add(1));
             (count, newer.modified_unix_ms)
         });
-        let item = Item {
+        let item = VersionInfo {
             key,
-            bytes: listed.bytes,
-            modified_unix_ms: listed.modified_unix_ms,
-            is_marker: listed.is_marker,
-            is_alone: behind.is_none(),
-            behind,
+            bytes: summary.bytes,
+            modified_unix_ms: summary.modified_unix_ms,
+            is_marker: summary.is_marker,
+            is_only_version: noncurrent.is_none(),
+            noncurrent,
         };
-        if behind.is_none() {
-            let known = self.end();
-            self.newest = Some((item, listed));
-            return known;
+        if noncurrent.is_none() {
+            let ready = self.flush();
+            self.newest = Some((item, summary));
+            return ready;
         }
         if let Some((newest, _)) = &mut self.newest {
-            newest.is_alone = false;
+            newest.is_only_version = false;
         }
-        self.last.replace((item, listed)).into_iter().collect()
+        self.last.replace((item, summary)).into_iter().collect()
     }
 
-    /// There are no more of the key; returns those that can be judged now.
-    fn end(&mut self) -> Vec<Seen> {
+    /// Finishes the current key, and returns its remaining versions.
+    fn flush(&mut self) -> Vec<Candidate> {
         self.last.take().into_iter().chain(self.newest.take()).collect()
     }
 }
@@ -99,7 +99,7 @@ impl Runner {
                             workers.push(self.apply_rules(buckets).map(|()| project));
                         }
                     }
-                    next_run.set(self.next_run(self.every));
+                    next_run.set(self.next_run(self.interval));
                 }
             }
         }
@@ -109,7 +109,7 @@ impl Runner {
     async fn next_run(&self, delay: Duration) -> HashMap<String, Vec<Bucket>> {
         sleep(delay).await;
         let mut projects: HashMap<_, Vec<_>> = HashMap::new();
-        if !*self.acting.borrow() {
+        if !*self.leadership.borrow() {
             return projects;
         }
         let buckets = self.objects.all_buckets().await.inspect_err(|error| {
@@ -123,39 +123,41 @@ tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying
         projects
     }
 
-    fn now(&self) -> Moment {
+    fn now(&self) -> EvaluationTime {
         let day_ms = u64::try_from(self.day.as_millis()).unwrap_or(u64::MAX);
-        // A clock that is ahead must not end anything too soon.
-        Moment { unix_ms: self.objects.data.earliest_unix_ms(), day_ms }
+        // Use the slowest clock, so that a fast one expires nothing early.
+        EvaluationTime { unix_ms: self.objects.data.earliest_unix_ms(), day_ms }
     }
 
     async fn apply_rules(&self, buckets: Vec<Bucket>) {
         for bucket in buckets {
-            let looked = async {
-                self.look_at(&bucket).await?;
-                self.end_uploads(&bucket).await
+            let run = async {
+                self.expire_versions(&bucket).await?;
+                self.abort_expired_uploads(&bucket).await
             };
-            // The others do not wait for one that has just been deleted, or cannot be read.
-            if let Err(error) = looked.await {
+            // A deleted or unreadable bucket must not block the others.
+            if let Err(error) = run.await {
                 tracing::warn!(bucket = bucket.name, error = %chain(&error), "could not apply a bucket's lifecycle rules; retrying in the next run");
             }
         }
     }
 
-    /// Whether a bucket still has the rules that it is looked at for. A look can take hours, and who takes a rule back wants nothing
-    /// more to go by it.
+    /// Whether the bucket's rules are unchanged since the run started. A run can take hours, and a removed
+    /// rule must stop deleting immediately.
     async fn has_same_rules(&self, bucket: &Bucket) -> Result<bool, ObjectError> {
-        let known = self.objects.catalog.bucket(&bucket.name).await?;
-        Ok(known.is_some_and(|known| {
-            known.record.id == bucket.record.id && known.record.lifecycle == bucket.record.lifecycle
+        let current = self.objects.catalog.bucket(&bucket.name).await?;
+        Ok(current.is_some_and(|current| {
+            current.record.id == bucket.record.id && current.record.lifecycle == bucket.record.lifecycle
         }))
     }
 
-    async fn end_uploads(&self, bucket: &Bucket) -> Result<(), ObjectError> {
+    async fn abort_expired_uploads(&self, bucket: &Bucket) -> Result<(), ObjectError> {
         if !self.has_same_rules(bucket).await? {
             return Ok(());
         }
-        for rule in bucket.record.lifecycle.iter().filter(|rule| rule.is_enabled && rule.spares_uploads()) {
+        for rule in
+            bucket.record.lifecycle.iter().filter(|rule| rule.is_enabled && rule.has_invalid_upload_filter())
+        {
             tracing::warn!(
                 bucket = bucket.name,
                 rule = rule.id,
@@ -164,82 +166,82 @@ tracing::warn!(error = %chain(error), "could not apply lifecycle rules; retrying
         }
         let now = self.now();
         let is_due = |upload: &UploadRecord| {
-            let ends = |rule: &Rule| rule.ends_upload(&upload.key, upload.created_unix_ms, now);
-            bucket.record.lifecycle.iter().any(ends)
+            let aborts = |rule: &Rule| rule.aborts_upload(&upload.key, upload.created_unix_ms, now);
+            bucket.record.lifecycle.iter().any(aborts)
         };
         self.objects.abort_if(bucket, is_due).await
     }
 
-    async fn look_at(&self, bucket: &Bucket) -> Result<(), ObjectError> {
-        let mut history = History { limit: PAGE, ..History::default() };
-        let mut versions = Versions::default();
+    async fn expire_versions(&self, bucket: &Bucket) -> Result<(), ObjectError> {
+        let mut history = VersionQuery { limit: PAGE_SIZE, ..VersionQuery::default() };
+        let mut versions = VersionWindow::default();
         loop {
-            let page = self.objects.history(bucket, &history).await?;
-            for (key, listed, _) in page.versions {
-                self.judge(bucket, versions.add(key, listed)).await?;
+            let page = self.objects.list_versions(bucket, &history).await?;
+            for (key, summary, _) in page.versions {
+                self.process_versions(bucket, versions.add(key, summary)).await?;
             }
-            history.behind = page.last;
-            if history.behind.is_none() {
-                return self.judge(bucket, versions.end()).await;
+            history.start_after = page.last;
+            if history.start_after.is_none() {
+                return self.process_versions(bucket, versions.flush()).await;
             }
         }
     }
 
-    async fn judge(&self, bucket: &Bucket, versions: Vec<Seen>) -> Result<(), ObjectError> {
-        for (item, listed) in &versions {
-            if let Some(verdict) = self.verdict(bucket, listed, item).await? {
-                self.carry_out(bucket, &item.key, listed, verdict).await?;
+    async fn process_versions(&self, bucket: &Bucket, versions: Vec<Candidate>) -> Result<(), ObjectError> {
+        for (item, summary) in &versions {
+            if let Some(verdict) = self.verdict(bucket, summary, item).await? {
+                self.apply_verdict(bucket, &item.key, summary, verdict).await?;
             }
         }
         Ok(())
     }
 
-    /// What the first rule says that is for a version.
+    /// Returns the verdict of the first rule that applies to a version.
     async fn verdict(
         &self,
         bucket: &Bucket,
-        listed: &Listed,
-        item: &Item,
+        summary: &HeadSummary,
+        item: &VersionInfo,
     ) -> Result<Option<Verdict>, ObjectError> {
         let now = self.now();
-        let judge = |rule: &Rule| rule.judge(item, now);
+        let evaluate = |rule: &Rule| rule.evaluate(item, now);
         for rule in &bucket.record.lifecycle {
-            let Some(verdict) = judge(rule) else { continue };
+            let Some(verdict) = evaluate(rule) else { continue };
             if rule.filter.tags.is_empty() {
                 return Ok(Some(verdict));
             }
-            match self.objects.version(bucket, &item.key, Some(listed.version())).await {
+            match self.objects.version(bucket, &item.key, Some(summary.version())).await {
                 Ok(head) if rule.filter.has_tags(&head.tags()) => return Ok(Some(verdict)),
-                // It has gone meanwhile.
-                Ok(_) | Err(ObjectError::NoVersion | ObjectError::Marker) => {}
+                // The tags do not match, or the version has been deleted.
+                Ok(_) | Err(ObjectError::NoVersion | ObjectError::DeleteMarker) => {}
                 Err(error) => return Err(error),
             }
         }
         Ok(None)
     }
 
-    async fn carry_out(
+    async fn apply_verdict(
         &self,
         bucket: &Bucket,
         key: &str,
-        listed: &Listed,
+        summary: &HeadSummary,
         verdict: Verdict,
     ) -> Result<(), ObjectError> {
         if !self.has_same_rules(bucket).await? {
             return Ok(());
         }
-        tracing::debug!(bucket = bucket.name, key, version = %listed.version(), ?verdict, "applying a lifecycle rule");
-        let done = match verdict {
-            Verdict::Remove => self.objects.delete_judged(bucket, key, listed).await,
+        tracing::debug!(bucket = bucket.name, key, version = %summary.version(), ?verdict, "applying a lifecycle rule");
+        let result = match verdict {
+            Verdict::Remove => self.objects.delete_expired_version(bucket, key, summary).await,
             Verdict::Expire => {
-                let as_judged = Condition::Same(listed.clone());
-                self.objects.delete(bucket.clone(), key, &as_judged).await.map(drop)
+                let unchanged = Condition::Unchanged(summary.clone());
+                self.objects.delete(bucket.clone(), key, &unchanged).await.map(drop)
             }
         };
-        match done {
-            // Somebody has replaced, deleted or locked it.
-            Err(ObjectError::Condition | ObjectError::NoObject | ObjectError::Locked) => Ok(()),
-            done => done,
+        match result {
+            // The version was replaced, deleted or locked concurrently.
+            Err(ObjectError::PreconditionFailed | ObjectError::NoObject | ObjectError::Locked) => Ok(()),
+            result => result,
         }
     }
 }
@@ -250,19 +252,19 @@ mod tests {
     use crate::{metadata::records::BucketRecord, placement::ErasureCode, test_cluster::TestCluster};
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn upload_goes_by_the_rules_that_its_bucket_has_now() {
-        let site = TestCluster::new(1, ErasureCode::Copies).await;
-        let objects = site.objects();
+    async fn uploads_are_aborted_only_by_current_rules() {
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let objects = cluster.objects();
         objects.create_bucket(photon_projects::DEFAULT_PROJECT, "photos", false).await.unwrap();
-        let bucket = async || objects.catalog.bucket_now("photos").await.unwrap().unwrap();
+        let bucket = async || objects.catalog.fetch_bucket("photos").await.unwrap().unwrap();
         let set = async |lifecycle: Vec<Rule>| {
             let change = |record: &mut BucketRecord| record.lifecycle.clone_from(&lifecycle);
             objects.configure(&bucket().await, change).await.unwrap();
         };
         let rule = Rule { is_enabled: true, upload_days: Some(1), ..Rule::default() };
         set(vec![rule]).await;
-        let looked_at = bucket().await;
-        let begun = UploadRecord {
+        let snapshot = bucket().await;
+        let upload = UploadRecord {
             key: "a".to_owned(),
             headers: Vec::new(),
             checksum: String::new(),
@@ -273,30 +275,34 @@ mod tests {
             acl: None,
             charged_bytes: 0,
         };
-        let id = objects.begin_upload(&looked_at, begun).await.unwrap().to_string();
-        let (every, day) = (Duration::ZERO, Duration::from_millis(1));
-        let runner = Runner { objects: objects.clone(), every, day, acting: watch::channel(true).1 };
+        let id = objects.begin_upload(&snapshot, upload).await.unwrap().to_string();
+        let interval = Duration::ZERO;
+        let day = Duration::from_millis(1);
+        let runner = Runner { objects: objects.clone(), interval, day, leadership: watch::channel(true).1 };
         set(Vec::new()).await;
-        runner.end_uploads(&looked_at).await.unwrap();
-        objects.upload(&looked_at, "a", &id).await.unwrap();
-        set(looked_at.record.lifecycle.clone()).await;
-        runner.end_uploads(&looked_at).await.unwrap();
-        let ended = objects.upload(&looked_at, "a", &id).await;
-        assert!(matches!(ended, Err(ObjectError::NoUpload)), "{ended:?}");
+        runner.abort_expired_uploads(&snapshot).await.unwrap();
+        objects.upload(&snapshot, "a", &id).await.unwrap();
+        set(snapshot.record.lifecycle.clone()).await;
+        runner.abort_expired_uploads(&snapshot).await.unwrap();
+        let result = objects.upload(&snapshot, "a", &id).await;
+        assert!(matches!(result, Err(ObjectError::NoUpload)), "{result:?}");
     }
 
     #[test]
-    fn versions_are_judged_while_more_of_their_key_are_read() {
-        let (mut versions, mut judged) = (Versions::default(), Vec::new());
-        let told = [("a", 9), ("b", 8), ("b", 8), ("b", 7), ("b", 6), ("b", 5), ("c", 4)];
-        for (key, modified_unix_ms) in told {
-            let listed = Listed { modified_unix_ms, turn: modified_unix_ms, ..Listed::default() };
-            judged.extend(versions.add(key.to_owned(), listed));
+    fn version_window_yields_newest_version_last() {
+        let mut versions = VersionWindow::default();
+        let mut candidates = Vec::new();
+        let listing = [("a", 9), ("b", 8), ("b", 8), ("b", 7), ("b", 6), ("b", 5), ("c", 4)];
+        for (key, modified_unix_ms) in listing {
+            let summary =
+                HeadSummary { modified_unix_ms, sequence: modified_unix_ms, ..HeadSummary::default() };
+            candidates.extend(versions.add(key.to_owned(), summary));
         }
-        judged.extend(versions.end());
-        let seen =
-            |(item, listed): &Seen| (item.key.clone(), listed.modified_unix_ms, item.is_alone, item.behind);
-        let wanted = [
+        candidates.extend(versions.flush());
+        let describe = |(item, summary): &Candidate| {
+            (item.key.clone(), summary.modified_unix_ms, item.is_only_version, item.noncurrent)
+        };
+        let expected = [
             ("a", 9, true, None),
             ("b", 7, false, Some((0, 8))),
             ("b", 6, false, Some((1, 7))),
@@ -304,7 +310,9 @@ mod tests {
             ("b", 8, false, None),
             ("c", 4, true, None),
         ];
-        let wanted = wanted.map(|(key, at, is_alone, behind)| (key.to_owned(), at, is_alone, behind));
-        assert_eq!(judged.iter().map(seen).collect::<Vec<_>>(), wanted);
+        let expected = expected.map(|(key, modified_ms, is_alone, noncurrent)| {
+            (key.to_owned(), modified_ms, is_alone, noncurrent)
+        });
+        assert_eq!(candidates.iter().map(describe).collect::<Vec<_>>(), expected);
     }
 }

@@ -2,32 +2,32 @@
 //!
 //! ```text
 //! /lightningstor/cluster/disks/<id>          a disk of the cluster
-//! /lightningstor/cluster/placement           which disks have which blocks
-//! /lightningstor/access-keys/<id>            who may sign requests
-//! /lightningstor/buckets/<name>              a bucket; its name is its own in the whole cloud
-//! /lightningstor/projects/<id>               how many access keys and buckets a project has, and may have
-//! /lightningstor/objects/<bucket id>/<key>   heads of the objects that are there now, and of nothing else
-//! /lightningstor/versions/<bucket id>/<key>… what the objects were before, and that they were deleted
-//! /lightningstor/null-versions/<bucket id>/<key> which of those has no id
-//! /lightningstor/uploads/<bucket id>/<key>…  uploads in parts that were begun
+//! /lightningstor/cluster/placement           the map from placement groups to disks
+//! /lightningstor/access-keys/<id>            an access key
+//! /lightningstor/buckets/<name>              a bucket; names are unique in the cloud
+//! /lightningstor/projects/<id>               a project's counts and limits of access keys and buckets
+//! /lightningstor/objects/<bucket id>/<key>   heads of current objects only
+//! /lightningstor/versions/<bucket id>/<key>… noncurrent versions and delete markers
+//! /lightningstor/null-versions/<bucket id>/<key> a pointer to the `null` version among those
+//! /lightningstor/uploads/<bucket id>/<key>…  multipart uploads in progress
 //! /lightningstor/parts/<upload id>/<number>  their parts, each with a head like an object's
 //! /lightningstor/ended-uploads/<upload id>   uploads whose parts are to be cleaned up
-//! /lightningstor/usage/<bucket id>/<row>     how much a bucket holds, in rows of each process
-//! /lightningstor/usage/<bucket id>/quota     how much it may hold
-//! /lightningstor/shares/<first data id>       how many objects have the same data, where there are several
-//! /lightningstor/released/<first data id>/…   an object that had such data is gone
-//! /lightningstor/dead/<when>/<first data id> data on disks that nothing needs, or will if nobody claims it
-//! /lightningstor/retained/<revision>/…       data that died at that revision, and that a backup needs
+//! /lightningstor/usage/<bucket id>/<row>     a bucket's usage, in per-process counter rows
+//! /lightningstor/usage/<bucket id>/quota     a bucket's quota
+//! /lightningstor/shares/<first data id>       the reference count of shared data
+//! /lightningstor/released/<first data id>/…   a pending decrement of that count
+//! /lightningstor/dead/<when>/<first data id> garbage, and write intents of running uploads
+//! /lightningstor/retained/<revision>/…       data deleted at that revision that a backup still needs
 //! /lightningstor/missed/…                    deleted data that an absent disk may still have
 //! /lightningstor/backups/<name>              a backup's hold on deleted data
 //! /lightningstor/orphans                     written with each orphan that is recovered or discarded
-//! /lightningstor/project-quotas/<id>         how much all buckets of a project may hold
+//! /lightningstor/project-quotas/<id>         the combined quota of a project's buckets
 //! /lightningstor/project-budgets/<id>        a project's limits on metadata, retention and requests
 //! /lightningstor/budgets-active              all nodes were upgraded, so the default limits apply
 //! /lightningstor/replications/<id>           the target and progress of a bucket's replication
 //! /lightningstor/replication-queues/<id>/<key> an object whose last change has not reached the target
 //! ```
-//! Keys of objects are any text of up to 1,024 bytes, and stand here as they are: nothing splits or tidies them.
+//! Object keys are any text of up to 1,024 bytes. They are never split or normalized.
 
 use lightningstor_extents::{DataId, DiskId};
 use metadata_store::StoreError;
@@ -44,7 +44,7 @@ pub(crate) const VERSIONS: &str = "/lightningstor/versions/";
 pub(crate) const PARTS: &str = "/lightningstor/parts/";
 pub(crate) const USAGE: &str = "/lightningstor/usage/";
 pub(crate) const RELEASED: &str = "/lightningstor/released/";
-pub(crate) const DEAD: &str = "/lightningstor/dead/";
+pub(crate) const GARBAGE: &str = "/lightningstor/dead/";
 pub(crate) const RETAINED: &str = "/lightningstor/retained/";
 pub(crate) const MISSED: &str = "/lightningstor/missed/";
 pub(crate) const REPLICATIONS: &str = "/lightningstor/replications/";
@@ -56,12 +56,11 @@ pub(crate) fn disk(id: DiskId) -> String {
     format!("{DISKS}{id}")
 }
 
-/// The disk of a record.
+/// Extracts the disk ID from a record key.
 pub(crate) fn disk_id(key: &str) -> Result<DiskId, StoreError> {
     parse_disk(key.strip_prefix(DISKS).unwrap_or_default())
 }
 
-/// The disk of this name.
 pub(crate) fn parse_disk(text: &str) -> Result<DiskId, StoreError> {
     let id = Uuid::try_parse(text).map_err(|error| StoreError::corrupt(text, error))?;
     Ok(DiskId(id.into_bytes()))
@@ -103,49 +102,49 @@ pub(crate) fn versions(bucket: Uuid) -> String {
     format!("{VERSIONS}{}/", bucket.simple())
 }
 
-/// The prefix of those of one key.
+/// The prefix of one key's noncurrent versions and delete markers.
 pub(crate) fn versions_of(bucket: Uuid, key: &str) -> String {
-    format!("{}{}\0\0", versions(bucket), escaped(key))
+    format!("{}{}\0\0", versions(bucket), escape(key))
 }
 
-/// Versions of a key are in the order of their turns, the newest first.
-pub(crate) fn version(bucket: Uuid, key: &str, turn: u64) -> String {
-    format!("{}{:016x}", versions_of(bucket, key), !turn)
+/// The sequence number is inverted, so that a key's versions sort newest first.
+pub(crate) fn version(bucket: Uuid, key: &str, sequence: u64) -> String {
+    format!("{}{:016x}", versions_of(bucket, key), !sequence)
 }
 
-/// The key of an object, from what stands behind the bucket in the path of a version.
+/// Extracts the object key from the part of a version's record key after the bucket ID.
 pub(crate) fn key_of_version(path: &str) -> String {
     let key = path.rsplit_once("\0\0").map_or(path, |(key, _)| key);
     key.replace("\0\u{1}", "\0")
 }
 
-/// Which of the versions of a key has no id.
+/// The record that points to a key's `null` version.
 pub(crate) fn null_version(bucket: Uuid, key: &str) -> String {
     format!("{PREFIX}null-versions/{}/{key}", bucket.simple())
 }
 
-/// The prefix of all uploads of a bucket that are under way.
+/// The prefix of a bucket's multipart uploads in progress.
 pub(crate) fn uploads(bucket: Uuid) -> String {
     format!("{PREFIX}uploads/{}/", bucket.simple())
 }
 
-/// Uploads are in the order of their objects' keys, and of one key in that of their ids, which is that of their beginnings. What
-/// stands between the two is smaller than all that a key can go on with.
+/// Uploads sort by object key, then by ID, which is creation order. The separator sorts before any
+/// continuation of the key.
 pub(crate) fn upload(bucket: Uuid, key: &str, id: Uuid) -> String {
-    format!("{}{}\0\0{}", uploads(bucket), escaped(key), id.simple())
+    format!("{}{}\0\0{}", uploads(bucket), escape(key), id.simple())
 }
 
-/// A key as it stands before an id.
-pub(crate) fn escaped(key: &str) -> String {
+/// Escapes NUL bytes, so that an object key cannot contain the `\0\0` separator.
+pub(crate) fn escape(key: &str) -> String {
     key.replace('\0', "\0\u{1}")
 }
 
-/// The id behind the key.
+/// Extracts the upload ID from an upload's record key.
 pub(crate) fn upload_id(path: &str) -> Option<Uuid> {
     path.rsplit("\0\0").next()?.parse().ok()
 }
 
-/// The prefix of the rows that count what a bucket holds.
+/// The prefix of a bucket's usage rows.
 pub(crate) fn usage(bucket: Uuid) -> String {
     format!("{USAGE}{}/", bucket.simple())
 }
@@ -154,7 +153,8 @@ pub(crate) fn usage_row(bucket: Uuid, row: &str) -> String {
     format!("{}{row}", usage(bucket))
 }
 
-/// A quota is among the rows, so that one scan reads all as they were at one moment. No row has this name.
+/// The quota is stored among the usage rows, so that one scan reads a consistent snapshot. No row has this
+/// name.
 pub(crate) fn quota(bucket: Uuid) -> String {
     usage_row(bucket, "quota")
 }
@@ -180,19 +180,19 @@ pub(crate) fn share(first: DataId) -> String {
     format!("{PREFIX}shares/{first}")
 }
 
-/// Each deleted object has a note of its own.
-pub(crate) fn released(first: DataId, note: u64) -> String {
-    format!("{RELEASED}{first}/{note:016x}")
+/// The marker for one dropped reference to shared data. `nonce` makes it unique.
+pub(crate) fn released(first: DataId, nonce: u64) -> String {
+    format!("{RELEASED}{first}/{nonce:016x}")
 }
 
-/// Data that may be deleted from a time on. The digits are as many for each time, so that they are in its order.
-pub(crate) fn dead(due_unix_s: u64, data: DataId) -> String {
-    format!("{DEAD}{due_unix_s:012}/{data}")
+/// The key of a garbage record. The due time is zero-padded, so that keys sort by it.
+pub(crate) fn garbage(due_unix_s: u64, data: DataId) -> String {
+    format!("{GARBAGE}{due_unix_s:012}/{data}")
 }
 
-/// When the data of a record among the dead may be deleted.
+/// Extracts the due time from a garbage record's key.
 pub(crate) fn due_unix_s(key: &str) -> Option<u64> {
-    key.strip_prefix(DEAD)?.split('/').next()?.parse().ok()
+    key.strip_prefix(GARBAGE)?.split('/').next()?.parse().ok()
 }
 
 pub(crate) fn replication(id: Uuid) -> String {

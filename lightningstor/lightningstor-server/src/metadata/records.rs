@@ -1,4 +1,4 @@
-//! All records but heads of objects.
+//! All metadata records except object heads.
 
 use lightningstor_extents::DataId;
 use metadata_store::Entity;
@@ -9,35 +9,35 @@ use uuid::Uuid;
 use crate::{
     acl::{Acl, Ownership},
     cors::CorsRule,
-    encryption::Sealed,
+    encryption::EncryptionInfo,
     lifecycle::Rule,
     locks::{BucketLock, Lock},
     tags::Tags,
 };
 
-/// The number of a project, by which policies name it.
+/// A project's account number, as used in policies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Account(pub(crate) String);
 
 impl Default for Account {
-    /// That of records which have none: they are older than all projects but the first.
+    /// Records without an account predate projects, and belong to the default one.
     fn default() -> Self {
         Self(DEFAULT_ACCOUNT.to_owned())
     }
 }
 
-/// The project that something belongs to, by what never changes of it.
+/// The immutable identifiers of the project that owns a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Owner {
-    /// Its id.
+    /// The project ID.
     pub(crate) project: String,
     pub(crate) account: Account,
 }
 
 #[cfg(test)]
 impl From<&str> for Owner {
-    /// Tests know two numbers: that of the first project, and that of any other one.
+    /// Tests use two account numbers: one for the default project and one for all others.
     fn from(project: &str) -> Self {
         let other = || Account("200000000002".to_owned());
         let account = if project == photon_projects::DEFAULT_PROJECT { Account::default() } else { other() };
@@ -48,17 +48,17 @@ impl From<&str> for Owner {
 /// A disk of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskRecord {
-    /// Where the process that has it is asked for it. Disks of one address are on one machine.
+    /// The address of the process that serves the disk. Disks with the same address are on the same node.
     pub(crate) address: String,
     pub(crate) zone: String,
-    /// Size of its file system.
+    /// The size of the disk's file system.
     pub(crate) bytes: u64,
     pub(crate) state: DiskState,
     pub(crate) added_unix_ms: u64,
-    /// Why nothing can be written to it, as its process reports.
+    /// The write failure that the disk's process has reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failure: Option<String>,
-    /// It is drained even where no other disk can take its place.
+    /// Drain the disk even if no other disk can replace it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) reduces_redundancy: bool,
 }
@@ -67,13 +67,14 @@ pub(crate) struct DiskRecord {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum DiskState {
+    /// The disk is in service.
     Used,
-    /// It is being emptied.
+    /// The disk's data is moving to other disks.
     Draining,
-    /// Nobody has reached it for long, and others have got what it has. It may have data that was deleted since.
+    /// The disk is offline, and its data is rebuilt elsewhere. It may still hold data that was deleted since.
     Away,
-    /// Nothing could be written to it for long, and others get what it has. It may have data that was deleted since, which it will
-    /// remember once its process has been restarted.
+    /// The disk is unwritable, and its data is moved elsewhere. Data deleted since the failure reappears on
+    /// it when its process restarts.
     Failed,
 }
 
@@ -82,13 +83,13 @@ impl Entity for DiskRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Which disks have which blocks.
+/// The stored placement map.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PlacementRecord {
     pub(crate) disks: Vec<String>,
-    /// For each group of blocks the disks of its slots, as numbers from 0 in `disks`.
+    /// For each placement group, the disk of each slot as an index into `disks`.
     pub(crate) groups: Vec<Vec<Option<u16>>>,
-    /// Slots whose disk does not have everything yet: the group, the slot, and the disk that had it before.
+    /// The slots being backfilled: `(group, slot, previous disk)`.
     pub(crate) filling: Vec<(u16, u8, Option<u16>)>,
 }
 
@@ -100,14 +101,14 @@ impl Entity for PlacementRecord {
 /// A bucket.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BucketRecord {
-    /// For as long as it lives. A later bucket of the same name has another one.
+    /// The bucket's permanent ID. A later bucket with the same name gets a new one.
     #[serde(with = "uuid::serde::simple")]
     pub(crate) id: Uuid,
     pub(crate) project: String,
     #[serde(default)]
     pub(crate) account: Account,
     pub(crate) created_unix_ms: u64,
-    /// Whether it keeps what its objects were before; `None`: it never has.
+    /// `None` if versioning has never been configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) versioning: Option<Versioning>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -116,21 +117,23 @@ pub(crate) struct BucketRecord {
     pub(crate) cors: Vec<CorsRule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) lifecycle: Vec<Rule>,
-    /// What a tool has said of small objects that go to another storage class. None do: this is only for that tool to read.
+    /// The lifecycle setting for transitions of small objects. Objects never change class, so it is only
+    /// stored for clients to read back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) varies_by_class: bool,
-    /// Who may do what with it, as it was written.
+    /// The bucket policy, verbatim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) policy: Option<String>,
-    #[serde(default, skip_serializing_if = "PublicAccess::is_usual")]
+    #[serde(default, skip_serializing_if = "PublicAccess::is_default")]
     pub(crate) public_access: PublicAccess,
-    /// The ownership controls were deleted. ACLs stay as they were: this is only for tools that check the deletion.
+    /// The ownership controls were deleted. ACLs stay as they were: this is only for tools that check the
+    /// deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) hides_ownership: bool,
-    /// Its objects can be locked; then they have versions for ever.
+    /// Set if Object Lock is enabled, which makes versioning permanent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lock: Option<BucketLock>,
-    /// Data is encrypted unless its request says otherwise.
+    /// Whether new objects are encrypted by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) encrypts: bool,
     /// `None`: `BucketOwnerEnforced`, which disables ACLs.
@@ -156,7 +159,8 @@ pub(crate) struct BucketRecord {
     pub(crate) moving_from: Option<Uuid>,
 }
 
-/// Which public access is blocked, whatever a policy allows. `None`: it was never set, and nothing is blocked.
+/// Which public access is blocked, whatever a policy allows. `None`: it was never set, and nothing is
+/// blocked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct PublicAccess(pub(crate) Option<PublicAccessBlock>);
@@ -167,14 +171,14 @@ pub(crate) struct PublicAccessBlock {
     pub(crate) blocks_acls: bool,
     /// Public grants have no effect.
     pub(crate) ignores_acls: bool,
-    /// No policy that lets everybody in is taken.
+    /// Public bucket policies are rejected.
     pub(crate) blocks_policy: bool,
-    /// A policy that lets everybody in is good for the project's own keys alone.
+    /// A public policy grants access only to the project's own keys.
     pub(crate) restricts: bool,
 }
 
 impl Default for PublicAccess {
-    /// A new bucket is nobody else's.
+    /// New buckets block all public access.
     fn default() -> Self {
         Self(Some(PublicAccessBlock {
             blocks_acls: true,
@@ -186,40 +190,41 @@ impl Default for PublicAccess {
 }
 
 impl PublicAccess {
-    fn is_usual(&self) -> bool {
+    fn is_default(&self) -> bool {
         *self == Self::default()
     }
 
     pub(crate) fn blocks_policy(self) -> bool {
-        self.0.is_some_and(|blocked| blocked.blocks_policy)
+        self.0.is_some_and(|block| block.blocks_policy)
     }
 
     pub(crate) fn blocks_acls(self) -> bool {
-        self.0.is_some_and(|blocked| blocked.blocks_acls)
+        self.0.is_some_and(|block| block.blocks_acls)
     }
 
     pub(crate) fn ignores_acls(self) -> bool {
-        self.0.is_some_and(|blocked| blocked.ignores_acls)
+        self.0.is_some_and(|block| block.ignores_acls)
     }
 
     pub(crate) fn restricts(self) -> bool {
-        self.0.is_some_and(|blocked| blocked.restricts)
+        self.0.is_some_and(|block| block.restricts)
     }
 }
 
-/// What happens to an object that is replaced or deleted.
+/// A bucket's versioning state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Versioning {
-    /// It is kept.
+    /// Replaced and deleted objects are kept as noncurrent versions.
     Enabled,
-    /// It is kept if it has an id. New ones have none.
+    /// Existing numbered versions are kept. New objects replace the `null` version.
     Suspended,
 }
 
-/// Which version of an object that is not the newest has no id.
+/// Points to a key's noncurrent `null` version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NullVersionRecord {
+    /// The version's sequence number.
     pub(crate) turn: u64,
 }
 
@@ -239,14 +244,14 @@ pub(crate) struct AccessKeyRecord {
     pub(crate) project: String,
     #[serde(default)]
     pub(crate) account: Account,
-    /// As [`photon_runtime::SealingKeys`] seals.
+    /// The secret key, encrypted by [`photon_runtime::SealingKeys`].
     pub(crate) sealed_secret: String,
     pub(crate) comment: String,
     pub(crate) created_unix_ms: u64,
-    /// Who has made it to read only, and may delete it again; `None`: it may write as well.
+    /// For a read-only key, the principal that created it and may delete it. `None` for a read-write key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reader: Option<String>,
-    /// Whoever has made it could make no other.
+    /// Whether a viewer created the key.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_viewers: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -263,7 +268,7 @@ pub(crate) struct KeyScope {
 
 impl KeyScope {
     pub(crate) fn is_expired(&self, now_unix_ms: u64) -> bool {
-        self.expires_unix_ms.is_some_and(|at| at <= now_unix_ms)
+        self.expires_unix_ms.is_some_and(|expiry| expiry <= now_unix_ms)
     }
 }
 
@@ -272,25 +277,25 @@ impl Entity for AccessKeyRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// An upload in parts.
+/// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UploadRecord {
     pub(crate) key: String,
-    /// Names and values that the object will have.
+    /// The headers of the future object.
     pub(crate) headers: Vec<(String, String)>,
-    /// What S3 calls it, such as `CRC32`; empty if nobody has chosen one.
+    /// The checksum algorithm, such as `CRC32`. Empty if the client chose none.
     pub(crate) checksum: String,
     pub(crate) is_composite: bool,
     pub(crate) created_unix_ms: u64,
-    /// What will keep the object from being deleted.
+    /// The retention and legal hold of the future object.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lock: Option<Lock>,
-    /// How its data is encrypted, if it is.
+    /// Set if the data is encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) sealed: Option<Sealed>,
+    pub(crate) sealed: Option<EncryptionInfo>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) acl: Option<Acl>,
-    /// Its charge to the project's metadata budget.
+    /// The record's charge to the project's metadata budget.
     #[serde(default)]
     pub(crate) charged_bytes: u32,
 }
@@ -300,14 +305,14 @@ impl Entity for UploadRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// An upload that was completed or given up. Its parts are cleaned up after a while; until then, who asks again to complete it is
-/// told what became of it.
+/// A completed or aborted upload whose parts await cleanup. Until then, a retried completion gets the
+/// original outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EndedUploadRecord {
     pub(crate) due_unix_s: u64,
-    /// Parts that are the object's now; the data of others is dead.
+    /// The parts that now belong to the object. The data of the others is garbage.
     pub(crate) adopted: Vec<u16>,
-    /// What the object was at that moment; none if the upload was given up.
+    /// The object's ETag at completion, or `None` if the upload was aborted.
     pub(crate) etag: Option<String>,
 }
 
@@ -316,7 +321,7 @@ impl Entity for EndedUploadRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// How many objects have the same data.
+/// The reference count of shared data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ShareRecord {
     pub(crate) holders: u64,
@@ -327,20 +332,22 @@ impl Entity for ShareRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Data on disks that is to be deleted: all that an object had, so that one write is enough, however many parts it came in.
+/// Data to delete from the disks. One record lists all of an object's data IDs, so one write suffices for any
+/// number of parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeadRecord {
+pub(crate) struct GarbageRecord {
     pub(crate) data: Vec<Uuid>,
-    /// Its size, if that is known.
+    /// The data's size, or 0 if unknown.
     #[serde(default)]
     pub(crate) bytes: u64,
-    /// An upload may still claim it. `photon restore` drops such records, because one may have done so after the backup.
+    /// Whether this is a write intent that an upload may still claim. `photon restore` drops such records,
+    /// because the claim may have come after the backup.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_pending: bool,
 }
 
-impl DeadRecord {
-    pub(crate) fn of(data: &[DataId], bytes: u64) -> Self {
+impl GarbageRecord {
+    pub(crate) fn new(data: &[DataId], bytes: u64) -> Self {
         Self { data: data.iter().map(|data| Uuid::from_bytes(data.0)).collect(), bytes, is_pending: false }
     }
 
@@ -349,7 +356,7 @@ impl DeadRecord {
     }
 }
 
-impl Entity for DeadRecord {
+impl Entity for GarbageRecord {
     const KIND: &'static str = "DeadData";
     const SCHEMA: u32 = 1;
 }

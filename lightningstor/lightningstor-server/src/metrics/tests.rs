@@ -1,4 +1,4 @@
-//! A whole process, and what it shows.
+//! Tests the metrics of a running process.
 
 use std::{
     fs,
@@ -17,9 +17,9 @@ use crate::{Config, LightningStor, S3Config, test_cluster::wait_for};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The configuration of a process with everything in one folder, and S3 at an address.
-fn config(folder: &TempDir, s3: SocketAddr) -> Config {
-    let path = |name: &str| folder.path().join(name);
+/// Configures a process that stores everything in `dir` and serves S3 at `s3`.
+fn config(dir: &TempDir, s3: SocketAddr) -> Config {
+    let path = |name: &str| dir.path().join(name);
     let tokens = add_token("", "ada", &Token::generate(), Role::Admin).unwrap();
     fs::write(path("tokens.toml"), tokens).unwrap();
     fs::write(path("sealing.toml"), add_sealing_key("", "tests").unwrap()).unwrap();
@@ -33,32 +33,31 @@ fn config(folder: &TempDir, s3: SocketAddr) -> Config {
     }
 }
 
-/// Asks for a list of buckets without a signature.
-fn ask(s3: SocketAddr) -> String {
+fn list_buckets_unsigned(s3: SocketAddr) -> String {
     let mut stream = TcpStream::connect(s3).unwrap();
     write!(stream, "GET / HTTP/1.1\r\nhost: {s3}\r\nconnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dashboard_and_alerts_fit_the_metrics_and_requests_are_counted() {
-    let folder = TempDir::new().unwrap();
-    // Free again at the end of the line.
+async fn metrics_match_dashboard_and_count_requests() {
+    let dir = TempDir::new().unwrap();
+    // The listener is dropped immediately, which frees the port.
     let s3 = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let process = Box::pin(Process::start::<LightningStor>(config(&folder, s3))).await.unwrap();
+    let process = Box::pin(Process::start::<LightningStor>(config(&dir, s3))).await.unwrap();
     let mut readiness = process.health().watch();
     let ready = readiness.wait_for(|readiness| readiness.is_ready());
     drop(timeout(TIMEOUT, ready).await.unwrap().unwrap());
-    let answer = ask(s3);
-    assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
+    let response = list_buckets_unsigned(s3);
+    assert!(response.starts_with("HTTP/1.1 403 "), "{response}");
     for line in [
         "lightningstor_s3_requests_total{operation=\"ListBuckets\",status=\"4xx\"} 1\n",
         "lightningstor_s3_request_seconds_count{operation=\"ListBuckets\"} 1\n",
         "lightningstor_disks{state=\"answering\"} 1\n",
     ] {
-        // A disk is there a moment after the process is ready.
+        // The disk appears shortly after the process is ready.
         wait_for(line, || monitoring::scrape(process.admin_address()).contains(line)).await;
     }
     monitoring::check("lightningstor", process.admin_address());

@@ -1,4 +1,4 @@
-//! Buckets as wholes: made, deleted, listed and configured.
+//! Creates, deletes, lists and configures buckets.
 
 use std::sync::Arc;
 
@@ -11,12 +11,11 @@ use crate::{
     budgets::{Footprint, charge_for},
     catalog::Bucket,
     clock,
-    commits::{Change, Refused},
+    commits::{Change, CommitError},
     locks::BucketLock,
     metadata::{
-        keys,
+        encode_replacement, keys,
         records::{BucketRecord, Owner, Versioning},
-        replacing,
     },
     quota_usage::Kind,
     system,
@@ -36,7 +35,8 @@ impl Objects {
         self.create_bucket_with(owner.into(), name, is_locked, BucketRecord::default()).await
     }
 
-    /// Creates a bucket with initial settings; returns whether it is new. A bucket that the project has already is left as it is.
+    /// Creates a bucket with initial settings. Returns false, and changes nothing, if the project already
+    /// owns it.
     pub(crate) async fn create_bucket_with(
         &self,
         owner: Owner,
@@ -44,13 +44,14 @@ impl Objects {
         is_locked: bool,
         settings: BucketRecord,
     ) -> Result<bool, ObjectError> {
-        let (key, Owner { project, account }) = (keys::bucket(name), owner);
+        let key = keys::bucket(name);
+        let Owner { project, account } = owner;
         // The name stays reserved after a tenant that held it has deleted its bucket.
         if self.catalog.bucket(&system::substitute_name(name)).await?.is_some() {
-            let existing = self.catalog.bucket_now(name).await?;
+            let existing = self.catalog.fetch_bucket(name).await?;
             let is_own =
                 project == SYSTEM_PROJECT || existing.is_some_and(|bucket| bucket.record.project == project);
-            return if is_own { Ok(false) } else { Err(ObjectError::Taken(name.to_owned())) };
+            return if is_own { Ok(false) } else { Err(ObjectError::BucketNameTaken(name.to_owned())) };
         }
         let record = BucketRecord {
             id: Uuid::now_v7(),
@@ -68,67 +69,68 @@ impl Objects {
             writes: vec![Write::Put { key, value: metadata_store::encode(&record)? }],
             ..Change::default()
         };
-        let refused = match self.quota_usage.gain(&record.project, Kind::Bucket, &change).await {
+        let error = match self.quota_usage.commit_create(&record.project, Kind::Bucket, &change).await {
             Ok(_version) => return Ok(true),
-            Err(refused @ Refused::Store(_)) => return Err(refused.into()),
-            Err(refused) => refused,
+            Err(error @ CommitError::Store(_)) => return Err(error.into()),
+            Err(error) => error,
         };
-        // Also who may have no more buckets is told that this one is there.
-        match self.catalog.bucket_now(name).await? {
+        // Report an existing bucket even if the project has reached its bucket limit.
+        match self.catalog.fetch_bucket(name).await? {
             Some(bucket) if bucket.record.project != record.project => {
-                Err(ObjectError::Taken(name.to_owned()))
+                Err(ObjectError::BucketNameTaken(name.to_owned()))
             }
             Some(_) => Ok(false),
-            None => Err(refused.into()),
+            None => Err(error.into()),
         }
     }
 
-    /// Deletes a bucket that has no objects, and no versions of any.
+    /// Deletes a bucket that has no objects or versions.
     pub(crate) async fn delete_bucket(&self, bucket: Bucket) -> Result<(), ObjectError> {
         let name = &bucket.name;
         loop {
-            let bucket = self.again(&bucket).await?;
+            let bucket = self.reload_bucket(&bucket).await?;
             let key = keys::bucket(name);
-            // The quota may be set at this moment, so it is deleted in any case.
+            // Always delete the quota, because it may be set concurrently.
             let quota = keys::quota(bucket.record.id);
-            let counted = self.usage_rows(bucket.record.id).await?;
+            let usage_deletes = self.usage_row_deletes(bucket.record.id).await?;
             let change = Change {
                 compares: vec![Compare { key: key.clone(), version: bucket.version }],
                 nothing_under: [keys::objects, keys::versions, keys::uploads]
-                    .map(|of| of(bucket.record.id))
+                    .map(|prefix_for| prefix_for(bucket.record.id))
                     .to_vec(),
                 writes: [Write::Delete { key }, Write::Delete { key: quota }]
                     .into_iter()
-                    .chain(counted)
+                    .chain(usage_deletes)
                     .collect(),
                 ..Change::default()
             };
-            match self.quota_usage.lose(&bucket.record.project, Kind::Bucket, &change).await {
+            match self.quota_usage.commit_delete(&bucket.record.project, Kind::Bucket, &change).await {
                 Ok(_) => {
-                    self.forget_usage(bucket.record.id).await;
+                    self.delete_usage_rows(bucket.record.id).await;
                     return Ok(());
                 }
-                Err(Refused::Conflict(conflict)) => {
+                Err(CommitError::Conflict(conflict)) => {
                     let uploads = keys::uploads(bucket.record.id);
                     let is_object = |key: &str| key != keys::bucket(name) && !key.starts_with(&uploads);
-                    if conflict.found.iter().any(|found| is_object(&found.key)) {
+                    if conflict.found.iter().any(|mismatch| is_object(&mismatch.key)) {
                         return Err(ObjectError::NotEmpty(name.to_owned()));
                     }
-                    // Nobody sees uploads that were begun, and so nobody would know what to delete.
+                    // Incomplete uploads do not appear in object listings, so abort them for the user.
                     self.abort_all(&bucket).await?;
                 }
-                Err(refused) => return Err(refused.into()),
+                Err(error) => return Err(error.into()),
             }
         }
     }
 
     /// All buckets, in the order of their names.
     pub(crate) async fn all_buckets(&self) -> Result<Vec<Bucket>, ObjectError> {
-        let (mut buckets, mut token) = (Vec::new(), None);
+        let mut buckets = Vec::new();
+        let mut token = None;
         loop {
             let page = self.store.scan(keys::BUCKETS, 0, token.as_ref()).await?;
-            for found in &page.records {
-                buckets.push(self.catalog.read_bucket(&found.key[keys::BUCKETS.len()..], found)?);
+            for entry in &page.records {
+                buckets.push(self.catalog.decode_bucket(&entry.key[keys::BUCKETS.len()..], entry)?);
             }
             token = page.next;
             if token.is_none() {
@@ -144,14 +146,14 @@ impl Objects {
         Ok(buckets)
     }
 
-    /// Reads a bucket again. Another one of the same name does not count.
-    pub(crate) async fn again(&self, bucket: &Bucket) -> Result<Bucket, ObjectError> {
-        let found = self.catalog.bucket_now(&bucket.name).await?;
-        let same = found.filter(|found| found.record.id == bucket.record.id);
+    /// Reloads a bucket from the store. Fails if it was deleted, even if its name has been reused.
+    pub(crate) async fn reload_bucket(&self, bucket: &Bucket) -> Result<Bucket, ObjectError> {
+        let current = self.catalog.fetch_bucket(&bucket.name).await?;
+        let same = current.filter(|current| current.record.id == bucket.record.id);
         same.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))
     }
 
-    /// Changes what is configured for a bucket.
+    /// Updates a bucket's configuration.
     pub(crate) async fn configure(
         &self,
         bucket: &Bucket,
@@ -164,14 +166,14 @@ impl Objects {
         self.try_configure(bucket, change).await
     }
 
-    /// Changes what is configured for a bucket, unless `change` refuses to.
+    /// Updates a bucket's configuration, unless `change` returns an error.
     pub(crate) async fn try_configure(
         &self,
         bucket: &Bucket,
         change: impl Fn(&mut BucketRecord) -> Result<(), ObjectError> + Send + Sync,
     ) -> Result<(), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
-            let current = self.again(bucket).await?;
+            let current = self.reload_bucket(bucket).await?;
             if current.record.project != bucket.record.project {
                 return Err(ObjectError::NoBucket(current.name));
             }
@@ -179,12 +181,13 @@ impl Objects {
             let record = Arc::make_mut(&mut bucket.record);
             change(record)?;
             let key = keys::bucket(&bucket.name);
-            let value = replacing(&self.store, &key, record).await?;
+            let value = encode_replacement(&self.store, &key, record).await?;
             if record.lock != current.record.lock {
                 self.budgets.check_new_lock(record, None).await?;
             }
-            let old_size = Footprint::of(charge_for(metadata_store::encode(&*current.record)?.len()));
-            let growth = Footprint::of(charge_for(value.len())) + -old_size;
+            let old_size =
+                Footprint::from_charge(charge_for(metadata_store::encode(&*current.record)?.len()));
+            let growth = Footprint::from_charge(charge_for(value.len())) + -old_size;
             let reservation = match value.len() <= EXEMPT_SETTINGS_BYTES {
                 true => self.budgets.reserve_unchecked(&record.project, growth),
                 false => self.budgets.reserve(&record.project, growth).await?,
@@ -195,7 +198,7 @@ impl Objects {
                 ..Change::default()
             };
             if let Some(version) = self.commits.try_commit(change).await? {
-                self.catalog.caught_up(version).await;
+                self.catalog.wait_for_bucket_version(version).await;
                 return Ok(());
             }
             reservation.cancel();

@@ -1,164 +1,172 @@
-//! Pages of all versions of a bucket's objects.
+//! Lists the versions of a bucket's objects.
 //!
-//! What is there now and what was there before are in two ranges of the store. Both are read side by side: first by keys, and of one
-//! key the newest first.
+//! Current objects and noncurrent versions occupy two key ranges in the store. The listing merges them by
+//! key, newest version first.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use metadata_store::{MetadataStore as _, Scan, StoreError, prefix_end};
 
-use super::{ObjectError, Objects, folded};
+use super::{ObjectError, Objects, common_prefix};
 use crate::{
     catalog::Bucket,
     metadata::{
-        head::{LISTED_BYTES_MAX, Listed, VersionId},
+        head::{HeadSummary, SUMMARY_BYTES_MAX, VersionId},
         keys,
     },
 };
 
-/// What is listed.
+/// The parameters of a version listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct History {
-    /// The prefix of all keys.
+pub(crate) struct VersionQuery {
+    /// Lists only keys with this prefix.
     pub(crate) prefix: String,
-    /// Delimiter: keys that contain it behind the prefix are listed as one common prefix, which ends with it.
+    /// Keys that contain the delimiter after the prefix are grouped into a common prefix.
     pub(crate) delimiter: Option<String>,
-    /// Begins behind this key, or, with a version, behind that version of it.
-    pub(crate) behind: Option<(String, Option<VersionId>)>,
-    /// Most versions and common prefixes of a page.
+    /// Starts after this key, or after the given version of it.
+    pub(crate) start_after: Option<(String, Option<VersionId>)>,
+    /// The maximum number of versions and common prefixes per page.
     pub(crate) limit: usize,
 }
 
-/// A page.
+/// One page of a version listing.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct HistoryPage {
-    /// Keys with a version each, and whether it is the newest one.
-    pub(crate) versions: Vec<(String, Listed, bool)>,
+pub(crate) struct VersionPage {
+    /// Each entry's key and summary, and whether it is the key's latest version.
+    pub(crate) versions: Vec<(String, HeadSummary, bool)>,
     /// Common prefixes.
     pub(crate) prefixes: Vec<String>,
     /// The last version or common prefix, if there are more.
     pub(crate) last: Option<(String, Option<VersionId>)>,
 }
 
-/// One of the two ranges.
-struct Range<'a> {
+/// A cursor over one of the two key ranges.
+struct RangeCursor<'a> {
     objects: &'a Objects,
-    /// Of the store, with the bucket.
-    folder: String,
-    key_of: fn(&str) -> String,
+    /// The range's prefix in the store, including the bucket ID.
+    store_prefix: String,
+    parse_key: fn(&str) -> String,
     scan: Scan,
-    read: VecDeque<(String, Listed)>,
+    buffer: VecDeque<(String, HeadSummary)>,
     is_at_end: bool,
 }
 
-impl Range<'_> {
-    /// The next version, which stays there.
-    async fn peek(&mut self) -> Result<Option<&(String, Listed)>, ObjectError> {
-        while self.read.is_empty() && !self.is_at_end {
+impl RangeCursor<'_> {
+    /// Returns the next version without consuming it.
+    async fn peek(&mut self) -> Result<Option<&(String, HeadSummary)>, ObjectError> {
+        while self.buffer.is_empty() && !self.is_at_end {
             let page = self.objects.store.page(&self.scan, None).await?;
             for record in &page.records {
-                let key = (self.key_of)(record.key.get(self.folder.len()..).unwrap_or_default());
-                self.read.push_back((key, Listed::decode_from(&record.value).map_err(StoreError::from)?));
+                let key = (self.parse_key)(record.key.get(self.store_prefix.len()..).unwrap_or_default());
+                self.buffer
+                    .push_back((key, HeadSummary::decode_from(&record.value).map_err(StoreError::from)?));
             }
             match page.next {
                 Some(next) => self.scan.from = Bytes::copy_from_slice(next.start()),
                 None => self.is_at_end = true,
             }
         }
-        Ok(self.read.front())
+        Ok(self.buffer.front())
     }
 
-    /// Passes over all keys that begin so; `from` is the first place behind them.
-    fn skip(&mut self, beginning: &str, from: Vec<u8>) {
-        self.read.retain(|(key, _)| !key.starts_with(beginning));
-        if self.read.is_empty() {
+    /// Skips all keys with `prefix`. `from` is the first store key after them.
+    fn skip(&mut self, prefix: &str, from: Vec<u8>) {
+        self.buffer.retain(|(key, _)| !key.starts_with(prefix));
+        if self.buffer.is_empty() {
             self.scan.from = self.scan.from.clone().max(from.into());
         }
     }
 }
 
-/// The first place behind all that begins so. In a folder there is one.
-pub(super) fn behind_all(folder: &str, beginning: &str) -> Vec<u8> {
-    prefix_end(format!("{folder}{beginning}").as_bytes()).unwrap_or_default()
+/// Returns the first store key after all that start with `prefix`. One always exists under `store_prefix`.
+pub(super) fn key_after_prefix(store_prefix: &str, prefix: &str) -> Vec<u8> {
+    prefix_end(format!("{store_prefix}{prefix}").as_bytes()).unwrap_or_default()
 }
 
 impl Objects {
-    /// A page of all versions of a bucket's objects.
-    pub(crate) async fn history(
+    /// Lists one page of a bucket's object versions.
+    pub(crate) async fn list_versions(
         &self,
         bucket: &Bucket,
-        history: &History,
-    ) -> Result<HistoryPage, ObjectError> {
+        query: &VersionQuery,
+    ) -> Result<VersionPage, ObjectError> {
         let id = bucket.record.id;
-        let (live, old) = (keys::objects(id), keys::versions(id));
-        let (from_live, from_old) = match &history.behind {
+        let current_prefix = keys::objects(id);
+        let noncurrent_prefix = keys::versions(id);
+        let (current_start, noncurrent_start) = match &query.start_after {
             None => (Vec::new(), Vec::new()),
-            Some((key, None)) => match folded(key, &history.prefix, history.delimiter.as_deref()) {
-                Some(told) => (behind_all(&live, told), behind_all(&old, &keys::escaped(told))),
+            Some((key, None)) => match common_prefix(key, &query.prefix, query.delimiter.as_deref()) {
+                Some(common_prefix) => (
+                    key_after_prefix(&current_prefix, common_prefix),
+                    key_after_prefix(&noncurrent_prefix, &keys::escape(common_prefix)),
+                ),
                 None => {
-                    let old = format!("{old}{}\0\u{1}", keys::escaped(key));
-                    (format!("{live}{key}\0").into(), old.into())
+                    let start = format!("{noncurrent_prefix}{}\0\u{1}", keys::escape(key));
+                    (format!("{current_prefix}{key}\0").into(), start.into())
                 }
             },
             Some((key, Some(version))) => {
-                let behind = match version {
-                    VersionId::Numbered { turn, .. } => Some(*turn),
+                let marker_sequence = match version {
+                    VersionId::Numbered { sequence, .. } => Some(*sequence),
                     VersionId::Imported(_) => return Err(ObjectError::InvalidVersion),
                     VersionId::Null => {
-                        self.null_version(bucket, key).await?.map(|(_, (_, head))| head.listed.turn)
+                        self.null_version(bucket, key).await?.map(|(_, (_, head))| head.summary.sequence)
                     }
                 };
-                // What is there now comes before all that was.
-                let old = behind
-                    .map_or_else(|| keys::versions_of(id, key), |turn| keys::version(id, key, turn) + "\0");
-                (format!("{live}{key}\0").into(), old.into())
+                // The current object is listed before all of its noncurrent versions.
+                let start = marker_sequence.map_or_else(
+                    || keys::versions_of(id, key),
+                    |sequence| keys::version(id, key, sequence) + "\0",
+                );
+                (format!("{current_prefix}{key}\0").into(), start.into())
             }
         };
-        let range = |folder: &str, begins: String, from: Vec<u8>, key_of| {
+        let cursor = |store_prefix: &str, begins: String, from: Vec<u8>, parse_key| {
             let scan = Scan {
                 begins,
                 from: from.into(),
-                limit: history.limit.clamp(1, 1_000),
-                value_bytes_max: Some(LISTED_BYTES_MAX),
-                ..Scan::under(folder)
+                limit: query.limit.clamp(1, 1_000),
+                value_bytes_max: Some(SUMMARY_BYTES_MAX),
+                ..Scan::under(store_prefix)
             };
-            Range {
+            RangeCursor {
                 objects: self,
-                folder: folder.to_owned(),
-                key_of,
+                store_prefix: store_prefix.to_owned(),
+                parse_key,
                 scan,
-                read: VecDeque::new(),
+                buffer: VecDeque::new(),
                 is_at_end: false,
             }
         };
-        let mut now = range(&live, history.prefix.clone(), from_live, str::to_owned);
-        let mut before = range(&old, keys::escaped(&history.prefix), from_old, keys::key_of_version);
-        let mut page = HistoryPage::default();
-        // A version that stands behind another one of its key is not the newest.
-        let mut told =
-            history.behind.as_ref().filter(|(_, version)| version.is_some()).map(|(key, _)| key.clone());
-        while page.versions.len() + page.prefixes.len() < history.limit {
-            let is_now = match (now.peek().await?, before.peek().await?) {
+        let mut current = cursor(&current_prefix, query.prefix.clone(), current_start, str::to_owned);
+        let mut noncurrent =
+            cursor(&noncurrent_prefix, keys::escape(&query.prefix), noncurrent_start, keys::key_of_version);
+        let mut page = VersionPage::default();
+        // A version that follows another of the same key is not the latest.
+        let mut previous_key =
+            query.start_after.as_ref().filter(|(_, version)| version.is_some()).map(|(key, _)| key.clone());
+        while page.versions.len() + page.prefixes.len() < query.limit {
+            let is_current = match (current.peek().await?, noncurrent.peek().await?) {
                 (None, None) => return Ok(page),
-                (Some((one, _)), Some((other, _))) => one <= other,
-                (one, _) => one.is_some(),
+                (Some((current_key, _)), Some((noncurrent_key, _))) => current_key <= noncurrent_key,
+                (current_key, _) => current_key.is_some(),
             };
-            let range = if is_now { &mut now } else { &mut before };
-            let Some((key, listed)) = range.read.pop_front() else { return Ok(page) };
-            if let Some(beginning) = folded(&key, &history.prefix, history.delimiter.as_deref()) {
-                now.skip(beginning, behind_all(&live, beginning));
-                before.skip(beginning, behind_all(&old, &keys::escaped(beginning)));
-                page.last = Some((beginning.to_owned(), None));
-                page.prefixes.push(beginning.to_owned());
+            let cursor = if is_current { &mut current } else { &mut noncurrent };
+            let Some((key, summary)) = cursor.buffer.pop_front() else { return Ok(page) };
+            if let Some(prefix) = common_prefix(&key, &query.prefix, query.delimiter.as_deref()) {
+                current.skip(prefix, key_after_prefix(&current_prefix, prefix));
+                noncurrent.skip(prefix, key_after_prefix(&noncurrent_prefix, &keys::escape(prefix)));
+                page.last = Some((prefix.to_owned(), None));
+                page.prefixes.push(prefix.to_owned());
                 continue;
             }
-            let is_newest = told.as_ref() != Some(&key);
-            page.last = Some((key.clone(), Some(listed.version())));
-            told = Some(key.clone());
-            page.versions.push((key, listed, is_newest));
+            let is_newest = previous_key.as_ref() != Some(&key);
+            page.last = Some((key.clone(), Some(summary.version())));
+            previous_key = Some(key.clone());
+            page.versions.push((key, summary, is_newest));
         }
-        if now.peek().await?.is_none() && before.peek().await?.is_none() {
+        if current.peek().await?.is_none() && noncurrent.peek().await?.is_none() {
             page.last = None;
         }
         Ok(page)

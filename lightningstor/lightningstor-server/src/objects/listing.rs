@@ -1,4 +1,4 @@
-//! Pages of a bucket's keys.
+//! Lists a bucket's current objects.
 
 use bytes::Bytes;
 use metadata_store::{MetadataStore as _, Scan, StoreError, prefix_end};
@@ -7,20 +7,20 @@ use super::{ObjectError, Objects};
 use crate::{
     catalog::Bucket,
     metadata::{
-        head::{LISTED_BYTES_MAX, Listed},
+        head::{HeadSummary, SUMMARY_BYTES_MAX},
         keys,
     },
 };
 
-/// What is listed.
+/// The parameters of an object listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listing {
-    /// The prefix of all keys.
+    /// Lists only keys with this prefix.
     pub(crate) prefix: String,
-    /// Delimiter: keys that contain it behind the prefix are listed as one common prefix, which ends with it.
+    /// Keys that contain the delimiter after the prefix are grouped into a common prefix.
     pub(crate) delimiter: Option<String>,
     pub(crate) start: Start,
-    /// Most keys and common prefixes of a page, from 1.
+    /// The maximum number of keys and common prefixes per page. At least 1.
     pub(crate) limit: usize,
 }
 
@@ -29,64 +29,65 @@ pub(crate) struct Listing {
 pub(crate) enum Start {
     #[default]
     First,
-    /// Behind this key, and behind its common prefix.
-    Behind(String),
+    /// After this key, and after all keys that share its common prefix.
+    After(String),
     /// Where the previous page ended.
     Next(Bytes),
 }
 
-/// A page.
+/// One page of an object listing.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct ListingPage {
-    pub(crate) objects: Vec<(String, Listed)>,
+    pub(crate) objects: Vec<(String, HeadSummary)>,
     /// Common prefixes.
     pub(crate) prefixes: Vec<String>,
-    /// Where the next page starts; `None`: this was the last.
+    /// The start of the next page, or `None` on the last page.
     pub(crate) next: Option<Bytes>,
 }
 
 impl Listing {
     /// The first key of the bucket that may be listed.
-    fn from(&self) -> Vec<u8> {
+    fn start_key(&self) -> Vec<u8> {
         match &self.start {
             Start::First => Vec::new(),
             Start::Next(next) => next.to_vec(),
-            Start::Behind(key) => match folded(key, &self.prefix, self.delimiter.as_deref()) {
-                Some(told) => prefix_end(told.as_bytes()).unwrap_or_default(),
+            Start::After(key) => match common_prefix(key, &self.prefix, self.delimiter.as_deref()) {
+                Some(prefix) => prefix_end(prefix.as_bytes()).unwrap_or_default(),
                 None => [key.as_bytes(), &[0]].concat(),
             },
         }
     }
 }
 
-/// The common prefix under which a key is listed, if not by itself.
-pub(crate) fn folded<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) -> Option<&'a str> {
+/// Returns the common prefix that a key is grouped under, if any.
+pub(crate) fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: Option<&str>) -> Option<&'a str> {
     let delimiter = delimiter?;
-    let at = key.strip_prefix(prefix)?.find(delimiter)?;
-    key.get(..prefix.len() + at + delimiter.len())
+    let index = key.strip_prefix(prefix)?.find(delimiter)?;
+    key.get(..prefix.len() + index + delimiter.len())
 }
 
 impl Objects {
-    /// A page of a bucket's keys, as they are now.
+    /// Lists one page of a bucket's current objects.
     pub(crate) async fn list(&self, bucket: &Bucket, listing: &Listing) -> Result<ListingPage, ObjectError> {
-        let folder = keys::objects(bucket.record.id);
+        let store_prefix = keys::objects(bucket.record.id);
         let scan = Scan {
             begins: listing.prefix.clone(),
-            from: [folder.as_bytes(), &listing.from()].concat().into(),
+            from: [store_prefix.as_bytes(), &listing.start_key()].concat().into(),
             limit: listing.limit,
-            value_bytes_max: Some(LISTED_BYTES_MAX),
+            value_bytes_max: Some(SUMMARY_BYTES_MAX),
             delimiter: listing.delimiter.clone(),
-            ..Scan::under(&*folder)
+            ..Scan::under(&*store_prefix)
         };
         let page = self.store.page(&scan, None).await?;
-        let key = |full: &str| full.get(folder.len()..).unwrap_or_default().to_owned();
+        let key = |full: &str| full.get(store_prefix.len()..).unwrap_or_default().to_owned();
         let mut objects = Vec::with_capacity(page.records.len());
         for record in &page.records {
-            let listed = Listed::decode_from(&record.value);
-            objects.push((key(&record.key), listed.map_err(StoreError::from)?));
+            let summary = HeadSummary::decode_from(&record.value);
+            objects.push((key(&record.key), summary.map_err(StoreError::from)?));
         }
-        let prefixes = page.folded.iter().map(|folded| key(folded)).collect();
-        let next = page.next.and_then(|next| next.start().get(folder.len()..).map(Bytes::copy_from_slice));
+        let prefixes = page.folded.iter().map(|prefix| key(prefix)).collect();
+        let next =
+            page.next.and_then(|next| next.start().get(store_prefix.len()..).map(Bytes::copy_from_slice));
         Ok(ListingPage { objects, prefixes, next })
     }
 }
@@ -96,21 +97,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listing_goes_on_behind_what_was_told_together() {
-        let listing = |delimiter: Option<&str>, behind: &str| Listing {
+    fn listing_resumes_after_common_prefix() {
+        let listing = |delimiter: Option<&str>, start_after: &str| Listing {
             prefix: "a/".to_owned(),
             delimiter: delimiter.map(str::to_owned),
-            start: Start::Behind(behind.to_owned()),
+            start: Start::After(start_after.to_owned()),
             limit: 1,
         };
-        for (delimiter, behind, from) in [
+        for (delimiter, start_after, from) in [
             (None, "a/b/c", "a/b/c\0"),
             (Some("/"), "a/b/c", "a/b0"),
             (Some("/"), "a/b/", "a/b0"),
             (Some("/"), "a/b", "a/b\0"),
             (Some("/"), "b/c", "b/c\0"),
         ] {
-            assert_eq!(listing(delimiter, behind).from(), from.as_bytes(), "{behind}");
+            assert_eq!(listing(delimiter, start_after).start_key(), from.as_bytes(), "{start_after}");
         }
     }
 }

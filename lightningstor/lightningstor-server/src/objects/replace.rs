@@ -1,21 +1,21 @@
-//! An object takes another one's place, or is deleted: one commit, which compares all that it has seen.
+//! Replaces or deletes an object in one commit that compares every record it has read.
 //!
-//! In a bucket with versions, what was there before moves to the versions of its key. These have consecutive turns. Who writes the
-//! next one compares that nobody else has taken that turn.
+//! In a versioned bucket, the previous head becomes a noncurrent version. A key's versions have consecutive
+//! sequence numbers, and each writer checks that the next number is still unused.
 
 use bytes::Bytes;
 use metadata_store::{Compare, Found, MetadataStore as _, Record, Scan, StoreError, Version, Write};
 use uuid::Uuid;
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_of_new};
+use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, lock_for_new_version};
 use crate::{
     catalog::Bucket,
     clock,
-    commits::{Change, Refused},
-    data::bury,
+    commits::{Change, CommitError},
+    data::release_data,
     locks::Lock,
     metadata::{
-        head::{Details, Head, Listed, Unreadable, VersionId},
+        head::{Details, Head, HeadDecodeError, HeadSummary, VersionId},
         keys,
         records::{NullVersionRecord, Versioning},
     },
@@ -23,328 +23,345 @@ use crate::{
     system::is_system_object,
 };
 
-/// A new head, and what has to happen in the same commit.
+/// A new head, and further changes for the same commit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct New<'a> {
-    /// Its lock is the one that the request gave; the bucket may have a default.
+pub(super) struct NewHead<'a> {
+    /// The head, with the requested lock. The bucket's default retention is applied later.
     pub(super) head: &'a Head,
-    pub(super) along: &'a Change,
-    /// Whether its data is encrypted was decided earlier, when its upload was begun.
-    pub(super) was_begun: bool,
+    pub(super) extra_change: &'a Change,
+    /// True if encryption and budgets were checked earlier, when a multipart upload was created.
+    pub(super) is_prechecked: bool,
 }
 
-impl New<'_> {
-    /// The lock that it gets in a bucket. The bucket may have other rules by now than when the data arrived.
-    fn lock_in(&self, bucket: &Bucket) -> Result<Option<Lock>, ObjectError> {
-        if bucket.record.encrypts && !self.was_begun && self.head.details.sealed.is_none() {
+impl NewHead<'_> {
+    /// Checks the head against the bucket's settings, which may have changed during the upload, and returns
+    /// its lock.
+    fn resolve_lock(&self, bucket: &Bucket) -> Result<Option<Lock>, ObjectError> {
+        if bucket.record.encrypts && !self.is_prechecked && self.head.details.encryption.is_none() {
             return Err(ObjectError::NotSealed);
         }
-        lock_of_new(bucket, self.head.details.lock)
+        lock_for_new_version(bucket, self.head.details.lock)
     }
 }
 
-/// A record with a head.
-pub(super) type Known = (Version, Head);
+/// A head and the store version of its record.
+pub(super) type HeadRecord = (Version, Head);
 
-/// The other versions of a key, in a bucket with versions.
+/// The state of a key's versions in a versioned bucket.
 #[derive(Debug, Default)]
-struct Behind {
-    /// The newest turn that was taken.
-    turn: u64,
-    /// The version without an id, if it is not the object that is there now.
-    null: Option<(Version, Known)>,
+struct VersionState {
+    /// The highest sequence number in use.
+    sequence: u64,
+    /// The `null` version, unless it is the current object.
+    null: Option<(Version, HeadRecord)>,
 }
 
 impl Objects {
-    /// Deletes an object; returns the version that says so, in a bucket that has any. Whether there is an object makes no difference,
-    /// unless the condition says so.
+    /// Deletes an object, and returns the delete marker's version ID in a versioned bucket. The object need
+    /// not exist unless `condition` requires it.
     pub(crate) async fn delete(
         &self,
         mut bucket: Bucket,
         key: &str,
         condition: &Condition,
     ) -> Result<Option<VersionId>, ObjectError> {
-        let written = self.replace(&mut bucket, key, None, condition).await?;
-        Ok(written.map(|marker| marker.version()))
+        let new_version = self.replace(&mut bucket, key, None, condition).await?;
+        Ok(new_version.map(|marker| marker.version()))
     }
 
-    /// Puts a head in place of what is there, or nothing; returns what is the newest version then, if that is new. A new object
-    /// begins with the guess that there is none, which costs no question where it is true; where it is not, the refusal brings
-    /// what is there. The bucket is read again where it has changed. If it encrypts by now what is not encrypted, that is
-    /// [`ObjectError::NotSealed`].
+    /// Replaces the current head with `new`, or deletes it. Returns the summary of the version written, if
+    /// any.
+    ///
+    /// A write first assumes that the key is absent, which saves a read; otherwise the conflict returns the
+    /// existing head. The bucket is reloaded if it has changed. Fails with [`ObjectError::NotSealed`] if it
+    /// now requires encryption and the data is plaintext.
     pub(super) async fn replace(
         &self,
         bucket: &mut Bucket,
         key: &str,
-        new: Option<New<'_>>,
+        new: Option<NewHead<'_>>,
         condition: &Condition,
-    ) -> Result<Option<Listed>, ObjectError> {
+    ) -> Result<Option<HeadSummary>, ObjectError> {
         let path = keys::object(bucket.record.id, key);
-        let guesses = new.is_some()
+        let assumes_absent = new.is_some()
             && bucket.record.versioning.is_none()
-            && !matches!(condition, Condition::Present | Condition::Etag(_) | Condition::Same(_));
-        let mut there = if guesses { None } else { self.there(&path).await? };
+            && !matches!(condition, Condition::Present | Condition::Etag(_) | Condition::Unchanged(_));
+        let mut current = if assumes_absent { None } else { self.load_head(&path).await? };
         for _ in 0..ATTEMPTS_MAX {
             if bucket.record.rejects_system_objects && new.is_some() && is_system_object(key) {
                 return Err(ObjectError::ReservedKey);
             }
-            condition.check(there.as_ref().map(|(_, head)| &head.listed))?;
-            let (change, written) = match bucket.record.versioning {
-                None if new.is_none() && there.is_none() => return Ok(None),
+            condition.check(current.as_ref().map(|(_, head)| &head.summary))?;
+            let (change, new_version) = match bucket.record.versioning {
+                None if new.is_none() && current.is_none() => return Ok(None),
                 None => {
-                    new.map_or(Ok(None), |new| new.lock_in(bucket))?;
-                    let change = replacement(bucket.record.id, &path, there.as_ref(), new);
-                    (change, new.map(|new| new.head.listed.clone()))
+                    new.map_or(Ok(None), |new| new.resolve_lock(bucket))?;
+                    let change = replacement(bucket.record.id, &path, current.as_ref(), new);
+                    (change, new.map(|new| new.head.summary.clone()))
                 }
                 Some(versioning) => {
-                    if let Some(new) = new.filter(|new| !new.was_begun) {
+                    if let Some(new) = new.filter(|new| !new.is_prechecked) {
                         self.budgets.check_new_lock(&bucket.record, new.head.details.lock).await?;
                     }
-                    let behind = self.behind(bucket, key, there.as_ref(), versioning).await?;
-                    let (change, listed) =
-                        next_version(bucket, key, versioning, there.as_ref(), &behind, new)?;
-                    (change, Some(listed))
+                    let state = self.version_state(bucket, key, current.as_ref(), versioning).await?;
+                    let (change, summary) =
+                        next_version(bucket, key, versioning, current.as_ref(), &state, new)?;
+                    (change, Some(summary))
                 }
             };
             let mut change = change;
             replication::track(bucket, key, &mut change)?;
-            // Deleting an object and completing an upload each add at most one record to one that was admitted.
-            let is_exempt = new.map_or_else(|| there.is_some(), |new| new.was_begun);
+            // Deleting an object and completing an upload each add at most one record to one that was
+            // admitted.
+            let is_exempt = new.map_or_else(|| current.is_some(), |new| new.is_prechecked);
             let conflict = match self.commit_charged(bucket, change, is_exempt).await {
-                Ok(()) => return Ok(written),
-                Err(Refused::Conflict(conflict)) => conflict,
-                Err(refused @ (Refused::Full(_) | Refused::OverBudget(_))) => {
-                    // What it replaces may be larger than was known, or guessed.
-                    let now = self.there(&path).await?;
-                    if version_of(now.as_ref()) == version_of(there.as_ref()) {
-                        return Err(ObjectError::in_bucket(bucket, refused));
+                Ok(()) => return Ok(new_version),
+                Err(CommitError::Conflict(conflict)) => conflict,
+                Err(error @ (CommitError::Full(_) | CommitError::OverBudget(_))) => {
+                    // The object being replaced may be larger than assumed, and free enough space.
+                    let latest = self.load_head(&path).await?;
+                    if version_of(latest.as_ref()) == version_of(current.as_ref()) {
+                        return Err(ObjectError::in_bucket(bucket, error));
                     }
-                    there = now;
+                    current = latest;
                     continue;
                 }
-                Err(refused) => return Err(refused.into()),
+                Err(error) => return Err(error.into()),
             };
-            for found in &conflict.found {
-                if new.is_some_and(|new| new.along.compares.iter().any(|compare| compare.key == found.key)) {
-                    return Err(ObjectError::TooLate);
+            for mismatch in &conflict.found {
+                if new.is_some_and(|new| {
+                    new.extra_change.compares.iter().any(|compare| compare.key == mismatch.key)
+                }) {
+                    return Err(ObjectError::ClaimLost);
                 }
-                if found.key == path {
-                    there = self.look(found, &path).await?;
-                } else if found.key == keys::bucket(&bucket.name) {
-                    let known = self.catalog.bucket_now(&bucket.name).await?;
-                    let known = known.filter(|known| known.record.id == bucket.record.id);
+                if mismatch.key == path {
+                    current = self.head_from_conflict(mismatch, &path).await?;
+                } else if mismatch.key == keys::bucket(&bucket.name) {
+                    let reloaded = self.catalog.fetch_bucket(&bucket.name).await?;
+                    let reloaded = reloaded.filter(|reloaded| reloaded.record.id == bucket.record.id);
                     // A tenant's upload must not follow its bucket into the system project.
-                    let known = known.filter(|known| {
-                        known.record.project == bucket.record.project || is_system_object(key)
+                    let reloaded = reloaded.filter(|reloaded| {
+                        reloaded.record.project == bucket.record.project || is_system_object(key)
                     });
-                    *bucket = known.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))?;
+                    *bucket = reloaded.ok_or_else(|| ObjectError::NoBucket(bucket.name.clone()))?;
                 }
             }
         }
         Err(ObjectError::Contended)
     }
 
-    pub(super) async fn there(&self, path: &str) -> Result<Option<Known>, ObjectError> {
-        let found = self.store.get(path, Version::ABSENT).await?;
-        found.map(|found| known(&found)).transpose()
+    pub(super) async fn load_head(&self, path: &str) -> Result<Option<HeadRecord>, ObjectError> {
+        let record = self.store.get(path, Version::ABSENT).await?;
+        record.map(|record| decode_head(&record)).transpose()
     }
 
-    /// The record that a conflict reports. If the conflict had no room for its value, the store is asked.
-    pub(super) async fn look(&self, found: &Found, path: &str) -> Result<Option<Known>, ObjectError> {
-        match &found.actual {
+    /// Returns the head reported by a conflict, or reads it from the store if its value was omitted.
+    pub(super) async fn head_from_conflict(
+        &self,
+        mismatch: &Found,
+        path: &str,
+    ) -> Result<Option<HeadRecord>, ObjectError> {
+        match &mismatch.actual {
             None => Ok(None),
-            Some(actual) if actual.value.is_empty() => self.there(path).await,
-            Some(actual) => known(actual).map(Some),
+            Some(actual) if actual.value.is_empty() => self.load_head(path).await,
+            Some(actual) => decode_head(actual).map(Some),
         }
     }
 
-    async fn behind(
+    async fn version_state(
         &self,
         bucket: &Bucket,
         key: &str,
-        there: Option<&Known>,
+        current: Option<&HeadRecord>,
         versioning: Versioning,
-    ) -> Result<Behind, ObjectError> {
-        let turn = match there {
-            Some((_, head)) => head.listed.turn,
+    ) -> Result<VersionState, ObjectError> {
+        let sequence = match current {
+            Some((_, head)) => head.summary.sequence,
             None => self
                 .newest_versions(bucket, key, 1)
                 .await?
                 .first()
-                .map_or(0, |(_, (_, head))| head.listed.turn),
+                .map_or(0, |(_, (_, head))| head.summary.sequence),
         };
-        let is_looked_for = versioning == Versioning::Suspended;
-        let null = if is_looked_for { self.null_version(bucket, key).await? } else { None };
-        Ok(Behind { turn, null })
+        let replaces_null = versioning == Versioning::Suspended;
+        let null = if replaces_null { self.null_version(bucket, key).await? } else { None };
+        Ok(VersionState { sequence, null })
     }
 
-    /// The newest versions of a key that are not the object that is there now, with their paths.
+    /// Returns a key's newest versions other than the current object, with their record keys.
     pub(super) async fn newest_versions(
         &self,
         bucket: &Bucket,
         key: &str,
         limit: usize,
-    ) -> Result<Vec<(String, Known)>, ObjectError> {
-        let all = keys::versions(bucket.record.id);
-        let begins = keys::versions_of(bucket.record.id, key)[all.len()..].to_owned();
-        let page = self.store.page(&Scan { begins, limit, ..Scan::under(all) }, None).await?;
-        page.records.iter().map(|record| Ok((record.key.clone(), known(record)?))).collect()
+    ) -> Result<Vec<(String, HeadRecord)>, ObjectError> {
+        let store_prefix = keys::versions(bucket.record.id);
+        let begins = keys::versions_of(bucket.record.id, key)[store_prefix.len()..].to_owned();
+        let page = self.store.page(&Scan { begins, limit, ..Scan::under(store_prefix) }, None).await?;
+        page.records.iter().map(|record| Ok((record.key.clone(), decode_head(record)?))).collect()
     }
 
-    /// The version without an id that is not the object that is there now, with the version of the record that names it.
+    /// Returns the `null` version, unless it is the current object, with the store version of its pointer
+    /// record.
     pub(super) async fn null_version(
         &self,
         bucket: &Bucket,
         key: &str,
-    ) -> Result<Option<(Version, Known)>, ObjectError> {
+    ) -> Result<Option<(Version, HeadRecord)>, ObjectError> {
         let id = bucket.record.id;
-        let Some(named) = self.store.get(&keys::null_version(id, key), Version::ABSENT).await? else {
+        let Some(pointer) = self.store.get(&keys::null_version(id, key), Version::ABSENT).await? else {
             return Ok(None);
         };
-        let NullVersionRecord { turn } = named.decode()?;
-        let there = self.there(&keys::version(id, key, turn)).await?;
-        Ok(there.map(|there| (named.version, there)))
+        let NullVersionRecord { turn: sequence } = pointer.decode()?;
+        let record = self.load_head(&keys::version(id, key, sequence)).await?;
+        Ok(record.map(|record| (pointer.version, record)))
     }
 }
 
-fn known(record: &Record) -> Result<Known, ObjectError> {
-    let head = Head::decode(&record.value).map_err(|error: Unreadable| StoreError::from(error))?;
+fn decode_head(record: &Record) -> Result<HeadRecord, ObjectError> {
+    let head = Head::decode(&record.value).map_err(|error: HeadDecodeError| StoreError::from(error))?;
     Ok((record.version, head))
 }
 
-/// The commit that puts a new head, or none, in place of what is there, which is lost.
-fn replacement(bucket: Uuid, path: &str, there: Option<&Known>, new: Option<New<'_>>) -> Change {
-    let mut change = Change { compares: vec![is_at(path, there)], ..Change::default() };
+/// Builds the change that overwrites or deletes an unversioned object.
+fn replacement(bucket: Uuid, path: &str, current: Option<&HeadRecord>, new: Option<NewHead<'_>>) -> Change {
+    let mut change = Change { compares: vec![compare_unchanged(path, current)], ..Change::default() };
     match new {
-        Some(New { head, along, .. }) => {
+        Some(NewHead { head, extra_change, .. }) => {
             change.writes.push(Write::Put { key: path.to_owned(), value: head.encode() });
-            change.gain(bucket, head);
-            add(&mut change, along);
+            change.add_version_usage(bucket, head);
+            merge_change(&mut change, extra_change);
         }
         None => change.writes.push(Write::Delete { key: path.to_owned() }),
     }
-    if let Some((_, old)) = there {
-        change.lose(bucket, old);
-        bury(old, &mut change);
+    if let Some((_, old)) = current {
+        change.remove_version_usage(bucket, old);
+        release_data(old, &mut change);
     }
     change
 }
 
-/// The commit that makes a new head, or a delete marker, the newest version.
+/// Builds the change that adds a new head or a delete marker as the latest version.
 fn next_version(
     bucket: &Bucket,
     key: &str,
     versioning: Versioning,
-    there: Option<&Known>,
-    behind: &Behind,
-    new: Option<New<'_>>,
-) -> Result<(Change, Listed), ObjectError> {
+    current: Option<&HeadRecord>,
+    state: &VersionState,
+    new: Option<NewHead<'_>>,
+) -> Result<(Change, HeadSummary), ObjectError> {
     let id = bucket.record.id;
-    let (path, turn) = (keys::object(id, key), behind.turn + 1);
-    // Nobody else has taken this turn.
-    let own_version = keys::version(id, key, turn);
+    let path = keys::object(id, key);
+    let sequence = state.sequence + 1;
+    // The sequence number must still be unused.
+    let version_path = keys::version(id, key, sequence);
     let mut change = Change {
-        compares: vec![is_at(&path, there), Compare { key: own_version.clone(), version: Version::ABSENT }],
+        compares: vec![
+            compare_unchanged(&path, current),
+            Compare { key: version_path.clone(), version: Version::ABSENT },
+        ],
         ..Change::default()
     };
-    let mut head = new.map_or_else(|| marker().charged(key), |new| new.head.clone());
-    head.details.lock = new.map_or(Ok(None), |new| new.lock_in(bucket))?;
-    head.listed.turn = turn;
-    head.listed.nonce = match (versioning, head.listed.nonce) {
+    let mut head = new.map_or_else(|| delete_marker().with_charge(key), |new| new.head.clone());
+    head.details.lock = new.map_or(Ok(None), |new| new.resolve_lock(bucket))?;
+    head.summary.sequence = sequence;
+    head.summary.nonce = match (versioning, head.summary.nonce) {
         (Versioning::Suspended, _) => 0,
         (Versioning::Enabled, 0) => rand::random::<u64>().max(1),
         (Versioning::Enabled, imported) => imported,
     };
-    change.gain(id, &head);
-    let mut null = None;
-    if let Some((_, old)) = there {
-        let is_null = old.listed.version() == VersionId::Null;
+    change.add_version_usage(id, &head);
+    let mut null_sequence = None;
+    if let Some((_, old)) = current {
+        let is_null = old.summary.version() == VersionId::Null;
         if is_null && versioning == Versioning::Suspended {
-            change.lose(id, old);
-            bury(old, &mut change);
+            change.remove_version_usage(id, old);
+            release_data(old, &mut change);
         } else {
-            let key = keys::version(id, key, old.listed.turn);
+            let key = keys::version(id, key, old.summary.sequence);
             change.writes.push(Write::Put { key, value: old.encode() });
-            null = is_null.then_some(old.listed.turn);
+            null_sequence = is_null.then_some(old.summary.sequence);
         }
     }
-    if let Some((named, (version, old))) = &behind.null {
-        let old_path = keys::version(id, key, old.listed.turn);
-        change.compares.push(Compare { key: keys::null_version(id, key), version: *named });
+    if let Some((pointer_version, (version, old))) = &state.null {
+        let old_path = keys::version(id, key, old.summary.sequence);
+        change.compares.push(Compare { key: keys::null_version(id, key), version: *pointer_version });
         change.compares.push(Compare { key: old_path.clone(), version: *version });
         change.writes.push(Write::Delete { key: old_path });
-        change.lose(id, old);
-        bury(old, &mut change);
+        change.remove_version_usage(id, old);
+        release_data(old, &mut change);
     }
     match new {
-        Some(New { along, .. }) => {
+        Some(NewHead { extra_change, .. }) => {
             change.writes.push(Write::Put { key: path, value: head.encode() });
-            add(&mut change, along);
+            merge_change(&mut change, extra_change);
         }
         None => {
-            change.writes.push(Write::Put { key: own_version, value: head.encode() });
-            if there.is_some() {
+            change.writes.push(Write::Put { key: version_path, value: head.encode() });
+            if current.is_some() {
                 change.writes.push(Write::Delete { key: path });
             }
-            null = null.or_else(|| (versioning == Versioning::Suspended).then_some(turn));
+            null_sequence =
+                null_sequence.or_else(|| (versioning == Versioning::Suspended).then_some(sequence));
         }
     }
-    match null {
-        Some(turn) => {
-            let value = metadata_store::encode(&NullVersionRecord { turn })?;
+    match null_sequence {
+        Some(sequence) => {
+            let value = metadata_store::encode(&NullVersionRecord { turn: sequence })?;
             change.writes.push(Write::Put { key: keys::null_version(id, key), value });
         }
-        None if behind.null.is_some() => {
+        None if state.null.is_some() => {
             change.writes.push(Write::Delete { key: keys::null_version(id, key) })
         }
         None => {}
     }
-    Ok((change, head.listed))
+    Ok((change, head.summary))
 }
 
-/// A delete marker.
-fn marker() -> Head {
-    let listed = Listed { modified_unix_ms: clock::unix_ms(), is_marker: true, ..Listed::default() };
-    Head { listed, details: Details::default(), inline: Bytes::new() }
+fn delete_marker() -> Head {
+    let summary =
+        HeadSummary { modified_unix_ms: clock::unix_ms(), is_marker: true, ..HeadSummary::default() };
+    Head { summary, details: Details::default(), inline: Bytes::new() }
 }
 
-fn version_of(there: Option<&Known>) -> Version {
-    there.map_or(Version::ABSENT, |(version, _)| *version)
+fn version_of(current: Option<&HeadRecord>) -> Version {
+    current.map_or(Version::ABSENT, |(version, _)| *version)
 }
 
-fn is_at(path: &str, there: Option<&Known>) -> Compare {
-    Compare { key: path.to_owned(), version: version_of(there) }
+fn compare_unchanged(path: &str, current: Option<&HeadRecord>) -> Compare {
+    Compare { key: path.to_owned(), version: version_of(current) }
 }
 
-fn add(change: &mut Change, along: &Change) {
-    change.compares.extend(along.compares.iter().cloned());
-    change.writes.extend(along.writes.iter().cloned());
-    change.usage.extend(&along.usage);
-    change.charges.extend(&along.charges);
+fn merge_change(change: &mut Change, extra_change: &Change) {
+    change.compares.extend(extra_change.compares.iter().cloned());
+    change.writes.extend(extra_change.writes.iter().cloned());
+    change.usage.extend(&extra_change.usage);
+    change.charges.extend(&extra_change.charges);
 }
 
 impl Condition {
-    /// Checks the object that is there.
-    pub(super) fn check(&self, there: Option<&Listed>) -> Result<(), ObjectError> {
-        let holds = match (self, there) {
+    /// Checks the precondition against the current object.
+    pub(super) fn check(&self, current: Option<&HeadSummary>) -> Result<(), ObjectError> {
+        let holds = match (self, current) {
             (Self::None | Self::NotEtag(_), None)
             | (Self::None | Self::Present, Some(_))
             | (Self::Absent, None) => true,
-            (Self::Etag(etag), Some(listed)) => listed.has_etag(etag),
-            (Self::NotEtag(etag), Some(listed)) => !listed.has_etag(etag),
-            (Self::Same(known), Some(listed)) => listed == known,
-            // S3 says so to whoever wants a certain object replaced.
-            (Self::Etag(_) | Self::Present | Self::Same(_), None) => return Err(ObjectError::NoObject),
+            (Self::Etag(etag), Some(summary)) => summary.has_etag(etag),
+            (Self::NotEtag(etag), Some(summary)) => !summary.has_etag(etag),
+            (Self::Unchanged(expected), Some(summary)) => summary == expected,
+            // S3 reports a missing key here, not a failed precondition.
+            (Self::Etag(_) | Self::Present | Self::Unchanged(_), None) => return Err(ObjectError::NoObject),
             (Self::Absent, Some(_)) => false,
             (Self::Attributes { bytes, modified_unix_s, and }, _) => {
-                and.check(there)?;
-                there.is_none_or(|listed| {
-                    bytes.is_none_or(|bytes| bytes == listed.bytes.cast_signed())
-                        && modified_unix_s
-                            .is_none_or(|at| at == (listed.modified_unix_ms / 1_000).cast_signed())
+                and.check(current)?;
+                current.is_none_or(|summary| {
+                    bytes.is_none_or(|bytes| bytes == summary.bytes.cast_signed())
+                        && modified_unix_s.is_none_or(|expected_s| {
+                            expected_s == (summary.modified_unix_ms / 1_000).cast_signed()
+                        })
                 })
             }
         };
-        if holds { Ok(()) } else { Err(ObjectError::Condition) }
+        if holds { Ok(()) } else { Err(ObjectError::PreconditionFailed) }
     }
 }

@@ -1,4 +1,4 @@
-//! Settings of a bucket that exclude each other.
+//! Setters that enforce the constraints between bucket settings.
 
 use lightningstor_policy::Policy;
 
@@ -14,11 +14,13 @@ impl BucketRecord {
         if ownership.is_none() && self.acl.is_some() {
             return Err(ObjectError::HasAcl);
         }
-        (self.ownership, self.hides_ownership) = (ownership, false);
+        self.ownership = ownership;
+        self.hides_ownership = false;
         Ok(())
     }
 
-    /// Checks a new ACL for the bucket or one of its objects. Returns what is stored: nothing, if it concerns only the bucket's project.
+    /// Validates a new bucket or object ACL. Returns the ACL to store, or `None` if it is private to the
+    /// bucket's project.
     pub(crate) fn accept_acl(&self, acl: Acl) -> Result<Option<Acl>, ObjectError> {
         if self.ownership.is_none() {
             return Err(ObjectError::AclsDisabled);
@@ -31,7 +33,7 @@ impl BucketRecord {
 
     pub(crate) fn set_versioning(&mut self, versioning: Versioning) -> Result<(), ObjectError> {
         if versioning == Versioning::Suspended && self.lock.is_some() {
-            return Err(ObjectError::Locks);
+            return Err(ObjectError::ObjectLockEnabled);
         }
         self.versioning = Some(versioning);
         Ok(())
@@ -39,7 +41,7 @@ impl BucketRecord {
 
     pub(crate) fn lock_objects(&mut self, lock: BucketLock) -> Result<(), ObjectError> {
         if self.versioning != Some(Versioning::Enabled) {
-            return Err(ObjectError::NoVersions);
+            return Err(ObjectError::VersioningRequired);
         }
         self.has_retention_limit |= self.lock.is_none();
         self.lock = Some(lock);

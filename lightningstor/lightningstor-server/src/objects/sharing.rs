@@ -1,83 +1,92 @@
-//! Copies of objects that share their data: one commit, however large the object is.
+//! Object copies that share their data, and so take one commit regardless of size.
 //!
-//! Who shares data is counted. An object that shares its data and goes leaves a note, and whoever sweeps the disks counts one less;
-//! the last one's data is dead.
+//! Shared data is reference-counted. Deleting an object leaves a marker, from which the sweeper decrements
+//! the count. The data becomes garbage when the count reaches zero.
 
 use metadata_store::{Compare, MetadataStore as _, Version, Write};
 
-use super::{ATTEMPTS_MAX, Condition, New, ObjectError, Objects, versions::Found};
+use super::{ATTEMPTS_MAX, Condition, NewHead, ObjectError, Objects, versions::VersionRecord};
 use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
     metadata::{
-        head::{Details, Head, Listed, VersionId},
+        head::{Details, Head, HeadSummary, VersionId},
         keys,
         records::ShareRecord,
     },
 };
 
 impl Objects {
-    /// Makes an object of the same data as another one. `about` has what else is said of it. `None`: it would take the place of what it
-    /// is copied from, or be encrypted otherwise.
+    /// Copies an object by sharing its data, with the headers, lock and ACL in `metadata`. Returns `None` if
+    /// the copy would replace its source or needs different encryption.
     pub(crate) async fn share(
         &self,
         (from, key, version): (&Bucket, &str, VersionId),
         to: &Bucket,
-        copy: &str,
-        about: &Details,
+        target_key: &str,
+        metadata: &Details,
         condition: &Condition,
     ) -> Result<Option<Head>, ObjectError> {
-        if from.record.id == to.record.id && key == copy {
+        if from.record.id == to.record.id && key == target_key {
             return Ok(None);
         }
         for _ in 0..ATTEMPTS_MAX {
-            let found = self.find_version(from, key, version).await?.ok_or(ObjectError::NoVersion)?;
-            let source = &found.known.1;
+            let source_version =
+                self.find_version(from, key, version).await?.ok_or(ObjectError::NoVersion)?;
+            let source = &source_version.record.1;
             let has_data = !source.details.stored.is_empty();
             let details = Details {
-                headers: about.headers.clone(),
-                lock: about.lock,
-                acl: about.acl.clone(),
+                headers: metadata.headers.clone(),
+                lock: metadata.lock,
+                acl: metadata.acl.clone(),
                 is_shared: has_data,
                 ..source.details.clone()
             };
-            let listed =
-                Listed { modified_unix_ms: clock::unix_ms(), turn: 0, nonce: 0, ..source.listed.clone() };
-            let head = Head::new(listed, details, source.inline.clone()).charged(copy);
-            let along = if has_data { self.shares(&found).await? } else { Change::default() };
-            let new = New { head: &head, along: &along, was_begun: false };
-            match self.replace(&mut to.clone(), copy, Some(new), condition).await {
-                Ok(listed) => {
-                    return Ok(Some(Head { listed: listed.unwrap_or_else(|| head.listed.clone()), ..head }));
+            let summary = HeadSummary {
+                modified_unix_ms: clock::unix_ms(),
+                sequence: 0,
+                nonce: 0,
+                ..source.summary.clone()
+            };
+            let head = Head::new(summary, details, source.inline.clone()).with_charge(target_key);
+            let extra_change =
+                if has_data { self.add_reference(&source_version).await? } else { Change::default() };
+            let new = NewHead { head: &head, extra_change: &extra_change, is_prechecked: false };
+            match self.replace(&mut to.clone(), target_key, Some(new), condition).await {
+                Ok(summary) => {
+                    return Ok(Some(Head {
+                        summary: summary.unwrap_or_else(|| head.summary.clone()),
+                        ..head
+                    }));
                 }
-                // The data has to be encrypted, and so it has to be read.
+                // The data must be rewritten to encrypt it.
                 Err(ObjectError::NotSealed) => return Ok(None),
-                // The source has changed, or somebody else has copied it.
-                Err(ObjectError::TooLate) => {}
+                // The source was changed or copied concurrently.
+                Err(ObjectError::ClaimLost) => {}
                 Err(error) => return Err(error),
             }
         }
         Err(ObjectError::Contended)
     }
 
-    /// The part of the copy's commit that counts one holder more, and marks the source as shared.
-    async fn shares(&self, found: &Found) -> Result<Change, ObjectError> {
-        let (version, source) = &found.known;
+    /// Builds the change that increments the reference count and marks the source as shared.
+    async fn add_reference(&self, source_version: &VersionRecord) -> Result<Change, ObjectError> {
+        let (version, source) = &source_version.record;
         let mut change = Change {
-            compares: vec![Compare { key: found.path.clone(), version: *version }],
+            compares: vec![Compare { key: source_version.path.clone(), version: *version }],
             ..Change::default()
         };
         if !source.details.is_shared {
             let details = Details { is_shared: true, ..source.details.clone() };
             let value = Head { details, ..source.clone() }.encode();
-            change.writes.push(Write::Put { key: found.path.clone(), value });
+            change.writes.push(Write::Put { key: source_version.path.clone(), value });
         }
         let Some((first, _)) = source.stored().next() else { return Ok(change) };
         let key = keys::share(first);
-        let known = self.store.get(&key, Version::ABSENT).await?;
-        let (version, holders) = match known {
-            Some(known) => (known.version, known.decode::<ShareRecord>()?.holders),
+        let record = self.store.get(&key, Version::ABSENT).await?;
+        let (version, holders) = match record {
+            Some(record) => (record.version, record.decode::<ShareRecord>()?.holders),
             None => (Version::ABSENT, 1),
         };
         let value = metadata_store::encode(&ShareRecord { holders: holders + 1 })?;

@@ -3,23 +3,23 @@
 use metadata_store::{MetadataStore as _, Scan};
 use uuid::Uuid;
 
-use super::{ObjectError, Objects, Upload, folded, history::behind_all};
+use super::{ObjectError, Objects, Upload, common_prefix, history::key_after_prefix};
 use crate::{catalog::Bucket, metadata::keys};
 
-/// What is listed.
+/// The parameters of a multipart upload listing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct PendingUpload {
-    /// The prefix of all keys.
+pub(crate) struct UploadQuery {
+    /// Lists only keys with this prefix.
     pub(crate) prefix: String,
-    /// Delimiter: keys that contain it behind the prefix are listed as one common prefix, which ends with it.
+    /// Keys that contain the delimiter after the prefix are grouped into a common prefix.
     pub(crate) delimiter: Option<String>,
-    /// Begins behind all uploads for this key, or, with an id, behind that one of them.
-    pub(crate) behind: Option<(String, Option<Uuid>)>,
-    /// Most uploads and common prefixes of a page.
+    /// Starts after all uploads of this key, or after the one with the given ID.
+    pub(crate) start_after: Option<(String, Option<Uuid>)>,
+    /// The maximum number of uploads and common prefixes per page.
     pub(crate) limit: usize,
 }
 
-/// A page.
+/// One page of an upload listing.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct UploadPage {
     pub(crate) uploads: Vec<Upload>,
@@ -29,63 +29,64 @@ pub(crate) struct UploadPage {
     pub(crate) last: Option<(String, Option<Uuid>)>,
 }
 
-impl PendingUpload {
+impl UploadQuery {
     /// The first key of the store that may be listed.
-    fn from(&self, bucket: Uuid) -> Vec<u8> {
-        let Some((key, id)) = &self.behind else { return Vec::new() };
-        let folder = keys::uploads(bucket);
-        match (folded(key, &self.prefix, self.delimiter.as_deref()), id) {
-            (Some(told), _) => behind_all(&folder, &keys::escaped(told)),
+    fn start_key(&self, bucket: Uuid) -> Vec<u8> {
+        let Some((key, id)) = &self.start_after else { return Vec::new() };
+        let store_prefix = keys::uploads(bucket);
+        match (common_prefix(key, &self.prefix, self.delimiter.as_deref()), id) {
+            (Some(prefix), _) => key_after_prefix(&store_prefix, &keys::escape(prefix)),
             (None, Some(id)) => format!("{}\0", keys::upload(bucket, key, *id)).into(),
-            // All uploads for the key are behind its own end, and before anything that it goes on with.
-            (None, None) => format!("{folder}{}\0\u{1}", keys::escaped(key)).into(),
+            // This sorts after every upload of the key, and before any longer key.
+            (None, None) => format!("{store_prefix}{}\0\u{1}", keys::escape(key)).into(),
         }
     }
 }
 
 impl Objects {
-    /// A page of a bucket's uploads, in the order of their keys.
-    pub(crate) async fn begun(
+    /// Lists one page of a bucket's uploads, in key order.
+    pub(crate) async fn list_uploads(
         &self,
         bucket: &Bucket,
-        wanted: &PendingUpload,
+        query: &UploadQuery,
     ) -> Result<UploadPage, ObjectError> {
-        let folder = keys::uploads(bucket.record.id);
+        let store_prefix = keys::uploads(bucket.record.id);
         let mut scan = Scan {
-            begins: keys::escaped(&wanted.prefix),
-            from: wanted.from(bucket.record.id).into(),
-            ..Scan::under(&*folder)
+            begins: keys::escape(&query.prefix),
+            from: query.start_key(bucket.record.id).into(),
+            ..Scan::under(&*store_prefix)
         };
         let mut page = UploadPage::default();
-        if wanted.limit == 0 {
+        if query.limit == 0 {
             return Ok(page);
         }
         loop {
-            let found = self.store.page(&scan, None).await?;
-            for record in &found.records {
-                let upload = Upload::read(record)?;
+            let store_page = self.store.page(&scan, None).await?;
+            for record in &store_page.records {
+                let upload = Upload::from_record(record)?;
                 let key = &upload.record.key;
-                if page.prefixes.last().is_some_and(|told| key.starts_with(told)) {
+                if page.prefixes.last().is_some_and(|prefix| key.starts_with(prefix)) {
                     continue;
                 }
-                if page.uploads.len() + page.prefixes.len() == wanted.limit {
+                if page.uploads.len() + page.prefixes.len() == query.limit {
                     return Ok(page);
                 }
-                if let Some(told) = folded(key, &wanted.prefix, wanted.delimiter.as_deref()) {
-                    page.last = Some((told.to_owned(), None));
-                    page.prefixes.push(told.to_owned());
+                if let Some(prefix) = common_prefix(key, &query.prefix, query.delimiter.as_deref()) {
+                    page.last = Some((prefix.to_owned(), None));
+                    page.prefixes.push(prefix.to_owned());
                 } else {
                     page.last = Some((key.clone(), Some(upload.id)));
                     page.uploads.push(upload);
                 }
             }
-            let Some(next) = found.next else {
+            let Some(next) = store_page.next else {
                 page.last = None;
                 return Ok(page);
             };
-            // Nothing more is read of what was told together.
-            let told = page.prefixes.last().map(|told| behind_all(&folder, &keys::escaped(told)));
-            scan.from = next.start().to_vec().max(told.unwrap_or_default()).into();
+            // Skip the remaining uploads under the last common prefix.
+            let prefix_end =
+                page.prefixes.last().map(|prefix| key_after_prefix(&store_prefix, &keys::escape(prefix)));
+            scan.from = next.start().to_vec().max(prefix_end.unwrap_or_default()).into();
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Uploads in parts. A part is stored like an object of its own; completing an upload makes a head of those of its parts.
+//! Multipart uploads. Each part is stored like an object, and completion merges the parts' heads into one.
 //!
-//! Replacing a part writes the upload's record anew. A completion at the same moment compares that record, and so never adopts data
-//! that has just been left to the dead.
+//! Replacing a part also rewrites the upload's record. A concurrent completion compares that record, so it
+//! never adopts data that has just become garbage.
 
 mod completion;
 
@@ -12,30 +12,30 @@ use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Vers
 use uuid::Uuid;
 
 pub(crate) use self::completion::{PART_BYTES_MIN, RequestedObject, RequestedPart};
-use super::{Encryption, ObjectError, Objects, PendingUpload};
+use super::{Encryption, ObjectError, Objects, UploadQuery};
 use crate::{
     budgets::{Footprint, charge_for},
     catalog::Bucket,
     clock,
-    commits::{Change, Refused},
-    data::{Arrived, GRACE_S, bury},
+    commits::{Change, CommitError},
+    data::{GRACE_S, ReceivedData, release_data},
     metadata::{
-        head::{ChecksumKind, Details, Head, Listed},
+        encode_replacement,
+        head::{ChecksumKind, Details, Head, HeadSummary},
         keys,
         records::{EndedUploadRecord, UploadRecord},
-        replacing,
     },
     usage::Usage,
 };
 
-/// Highest number of a part.
+/// The highest part number.
 pub(crate) const PART_NUMBER_MAX: u16 = 10_000;
-/// Parts, or uploads, that are read together: the heads of small parts have their data.
-const AT_ONCE: usize = 1_000;
-/// How often a change is decided again because somebody else was first.
+/// The number of parts or uploads read at a time. Heads of small parts include their data.
+const PAGE_SIZE: usize = 1_000;
+/// The limit on optimistic retries.
 const ATTEMPTS_MAX: usize = 100;
 
-/// An upload that was begun.
+/// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Upload {
     pub(crate) id: Uuid,
@@ -45,23 +45,23 @@ pub(crate) struct Upload {
 }
 
 impl Upload {
-    /// The checksum that its client has chosen.
-    pub(crate) fn chosen(&self) -> Option<ChecksumKind> {
-        ChecksumKind::named(&self.record.checksum)
+    /// The checksum algorithm that the client requested, if any.
+    pub(crate) fn requested_checksum(&self) -> Option<ChecksumKind> {
+        ChecksumKind::from_name(&self.record.checksum)
     }
 
-    /// The checksum that its parts have.
-    pub(crate) fn kind(&self) -> ChecksumKind {
-        self.chosen().unwrap_or(ChecksumKind::Crc64Nvme)
+    /// The checksum algorithm of the parts.
+    pub(crate) fn checksum_kind(&self) -> ChecksumKind {
+        self.requested_checksum().unwrap_or(ChecksumKind::Crc64Nvme)
     }
 
-    pub(super) fn read(record: &Record) -> Result<Self, StoreError> {
+    pub(super) fn from_record(record: &Record) -> Result<Self, StoreError> {
         let id = keys::upload_id(&record.key);
         let id = id.ok_or_else(|| StoreError::corrupt(record.key.clone(), "its key has no upload ID"))?;
         Ok(Self { id, record: record.decode()?, path: record.key.clone(), version: record.version })
     }
 
-    /// Compares that nobody has changed it since it was read.
+    /// A compare that fails if the upload's record has changed since it was read.
     fn unchanged(&self) -> Compare {
         Compare { key: self.path.clone(), version: self.version }
     }
@@ -73,13 +73,15 @@ impl Upload {
         adopted: Vec<u16>,
         etag: Option<String>,
     ) -> Result<Change, StoreError> {
-        // Nobody asks again for an aborted upload, and its parts count against quotas until they are swept.
+        // Clean up an aborted upload immediately: no retry needs it, and its parts count against quotas until
+        // they are swept.
         let due_unix_s = if etag.is_some() { clock::unix_s() + GRACE_S } else { 0 };
-        let ended = EndedUploadRecord { due_unix_s, adopted, etag };
-        let ended = Write::Put { key: keys::ended_upload(self.id), value: metadata_store::encode(&ended)? };
-        let writes = vec![Write::Delete { key: self.path.clone() }, ended];
+        let record = EndedUploadRecord { due_unix_s, adopted, etag };
+        let put_record =
+            Write::Put { key: keys::ended_upload(self.id), value: metadata_store::encode(&record)? };
+        let writes = vec![Write::Delete { key: self.path.clone() }, put_record];
         let mut change = Change { compares: vec![self.unchanged()], writes, ..Change::default() };
-        change.charge(bucket.record.id, -Footprint::of(self.record.charged_bytes));
+        change.charge(bucket.record.id, -Footprint::from_charge(self.record.charged_bytes));
         Ok(change)
     }
 }
@@ -90,12 +92,13 @@ impl Objects {
         bucket: &Bucket,
         mut record: UploadRecord,
     ) -> Result<Uuid, ObjectError> {
-        let (id, mut bucket) = (Uuid::now_v7(), bucket.clone());
+        let id = Uuid::now_v7();
+        let mut bucket = bucket.clone();
         let key = keys::upload(bucket.record.id, &record.key, id);
         for _ in 0..ATTEMPTS_MAX {
-            // The bucket may encrypt by now.
+            // The bucket may have enabled encryption in the meantime.
             if record.sealed.is_none() {
-                record.sealed = self.seal(&bucket, Encryption::Usual)?;
+                record.sealed = self.new_encryption_info(&bucket, Encryption::BucketDefault)?;
             }
             self.budgets.check_new_lock(&bucket.record, record.lock).await?;
             record.charged_bytes = charge_for(record.key.len() + metadata_store::encode(&record)?.len());
@@ -104,36 +107,36 @@ impl Objects {
                 writes: vec![Write::Put { key: key.clone(), value: metadata_store::encode(&record)? }],
                 ..Change::default()
             };
-            change.charge(bucket.record.id, Footprint::of(record.charged_bytes));
+            change.charge(bucket.record.id, Footprint::from_charge(record.charged_bytes));
             match self.commit_in(&bucket, change).await {
                 Ok(()) => return Ok(id),
-                Err(Refused::Conflict(_)) => bucket = self.again(&bucket).await?,
-                Err(refused) => return Err(refused.into()),
+                Err(CommitError::Conflict(_)) => bucket = self.reload_bucket(&bucket).await?,
+                Err(error) => return Err(error.into()),
             }
         }
         Err(ObjectError::Contended)
     }
 
-    /// An upload for this key.
+    /// Looks up an upload by object key and ID.
     pub(crate) async fn upload(&self, bucket: &Bucket, key: &str, id: &str) -> Result<Upload, ObjectError> {
         let id: Uuid = id.parse().map_err(|_malformed| ObjectError::NoUpload)?;
-        let found = self.store.get(&keys::upload(bucket.record.id, key, id), Version::ABSENT).await?;
-        Ok(Upload::read(&found.ok_or(ObjectError::NoUpload)?)?)
+        let record = self.store.get(&keys::upload(bucket.record.id, key, id), Version::ABSENT).await?;
+        Ok(Upload::from_record(&record.ok_or(ObjectError::NoUpload)?)?)
     }
 
-    /// Makes data that has arrived a part of an upload, in place of an earlier one of this number.
+    /// Commits received data as a part, replacing any part with the same number.
     pub(crate) async fn put_part(
         &self,
         bucket: &Bucket,
         upload: Upload,
         number: u16,
-        arrived: &Arrived,
-    ) -> Result<Listed, ObjectError> {
-        let put = self.replace_part(bucket, upload, number, arrived).await;
-        if put.is_err() {
-            self.give_up(arrived).await;
+        received: &ReceivedData,
+    ) -> Result<HeadSummary, ObjectError> {
+        let result = self.replace_part(bucket, upload, number, received).await;
+        if result.is_err() {
+            self.discard(received).await;
         }
-        put
+        result
     }
 
     async fn replace_part(
@@ -141,67 +144,70 @@ impl Objects {
         bucket: &Bucket,
         mut upload: Upload,
         number: u16,
-        arrived: &Arrived,
-    ) -> Result<Listed, ObjectError> {
+        received: &ReceivedData,
+    ) -> Result<HeadSummary, ObjectError> {
         let path = keys::part(upload.id, number);
         let counted_in = Bytes::copy_from_slice(bucket.record.id.as_bytes());
-        let head = Head::of(arrived, Details { counted_in, ..Details::default() }).charged("");
-        let mut there: Option<(Version, Head)> = None;
+        let head =
+            Head::from_received(received, Details { counted_in, ..Details::default() }).with_charge("");
+        let mut previous: Option<(Version, Head)> = None;
         for _ in 0..ATTEMPTS_MAX {
-            let version = there.as_ref().map_or(Version::ABSENT, |(version, _)| *version);
+            let version = previous.as_ref().map_or(Version::ABSENT, |(version, _)| *version);
             let mut change = Change {
                 compares: vec![upload.unchanged(), Compare { key: path.clone(), version }],
                 writes: vec![Write::Put { key: path.clone(), value: head.encode() }],
                 ..Change::default()
             };
-            arrived.stored.iter().for_each(|kept| kept.claim(&mut change));
-            change.usage.extend(Usage::of_part(&head));
+            received.stored.iter().for_each(|uncommitted| uncommitted.claim(&mut change));
+            change.usage.extend(Usage::for_part(&head));
             change.charge(bucket.record.id, head.footprint());
-            if let Some((_, old)) = &there {
-                change.lose_part(old);
+            if let Some((_, old)) = &previous {
+                change.remove_part_usage(old);
                 change.charge(bucket.record.id, -old.footprint());
-                bury(old, &mut change);
-                let value = replacing(&self.store, &upload.path, &upload.record).await?;
+                release_data(old, &mut change);
+                let value = encode_replacement(&self.store, &upload.path, &upload.record).await?;
                 change.writes.push(Write::Put { key: upload.path.clone(), value });
             }
             let conflict = match self.commit_in(bucket, change).await {
-                Ok(()) => return Ok(head.listed),
-                Err(Refused::Conflict(conflict)) => conflict,
-                Err(refused @ (Refused::Full(_) | Refused::OverBudget(_))) => {
-                    match self.there(&path).await? {
-                        // It replaces a part, which makes room.
+                Ok(()) => return Ok(head.summary),
+                Err(CommitError::Conflict(conflict)) => conflict,
+                Err(error @ (CommitError::Full(_) | CommitError::OverBudget(_))) => {
+                    match self.load_head(&path).await? {
+                        // Replacing an existing part frees quota, so retry with that part.
                         Some(old) if old.0 != version => {
-                            there = Some(old);
+                            previous = Some(old);
                             continue;
                         }
-                        _ => return Err(ObjectError::in_bucket(bucket, refused)),
+                        _ => return Err(ObjectError::in_bucket(bucket, error)),
                     }
                 }
-                Err(refused) => return Err(refused.into()),
+                Err(error) => return Err(error.into()),
             };
-            for found in &conflict.found {
-                if found.key == path {
-                    there = self.look(found, &path).await?;
-                } else if found.key == upload.path {
-                    let (key, id) = (upload.record.key.clone(), upload.id.to_string());
+            for mismatch in &conflict.found {
+                if mismatch.key == path {
+                    previous = self.head_from_conflict(mismatch, &path).await?;
+                } else if mismatch.key == upload.path {
+                    let key = upload.record.key.clone();
+                    let id = upload.id.to_string();
                     upload = self.upload(bucket, &key, &id).await?;
                 } else {
-                    return Err(ObjectError::TooLate);
+                    return Err(ObjectError::ClaimLost);
                 }
             }
         }
         Err(ObjectError::Contended)
     }
 
-    /// Parts of an upload behind a number, so many at most, and whether there are more.
+    /// Lists up to `limit` parts after a part number, and returns whether more follow.
     pub(crate) async fn parts(
         &self,
         upload: Uuid,
-        behind: u16,
+        after: u16,
         limit: usize,
     ) -> Result<(Vec<(u16, Arc<Head>)>, bool), ObjectError> {
-        let from = Bytes::from(keys::part(upload, behind.saturating_add(1)));
-        let (mut parts, mut token) = (Vec::new(), None);
+        let from = Bytes::from(keys::part(upload, after.saturating_add(1)));
+        let mut parts = Vec::new();
+        let mut token = None;
         while parts.len() < limit {
             let scan =
                 Scan { from: from.clone(), limit: limit - parts.len(), ..Scan::under(keys::parts(upload)) };
@@ -218,12 +224,12 @@ impl Objects {
         Ok((parts, limit > 0))
     }
 
-    /// Aborts an upload. Its parts are deleted after a while.
+    /// Aborts an upload. The sweeper deletes its parts.
     pub(crate) async fn abort(&self, bucket: &Bucket, key: &str, id: &str) -> Result<(), ObjectError> {
         for _ in 0..ATTEMPTS_MAX {
             let upload = self.upload(bucket, key, id).await?;
             match self.commit_in(bucket, upload.end(bucket, Vec::new(), None)?).await {
-                Err(Refused::Conflict(_)) => {}
+                Err(CommitError::Conflict(_)) => {}
                 result => return Ok(result?),
             }
         }
@@ -235,16 +241,16 @@ impl Objects {
         self.abort_if(bucket, |_upload| true).await
     }
 
-    /// Aborts the uploads of a bucket for which `is_so` holds.
+    /// Aborts the uploads of a bucket that match `predicate`.
     pub(crate) async fn abort_if(
         &self,
         bucket: &Bucket,
-        is_so: impl Fn(&UploadRecord) -> bool + Send + Sync,
+        predicate: impl Fn(&UploadRecord) -> bool + Send + Sync,
     ) -> Result<(), ObjectError> {
-        let mut wanted = PendingUpload { limit: AT_ONCE, ..PendingUpload::default() };
+        let mut query = UploadQuery { limit: PAGE_SIZE, ..UploadQuery::default() };
         loop {
-            let page = self.begun(bucket, &wanted).await?;
-            for upload in page.uploads.iter().filter(|upload| is_so(&upload.record)) {
+            let page = self.list_uploads(bucket, &query).await?;
+            for upload in page.uploads.iter().filter(|upload| predicate(&upload.record)) {
                 match self.abort(bucket, &upload.record.key, &upload.id.to_string()).await {
                     Ok(()) | Err(ObjectError::NoUpload) => {}
                     Err(error) => return Err(error),
@@ -253,7 +259,7 @@ impl Objects {
             if page.last.is_none() {
                 return Ok(());
             }
-            wanted.behind = page.last;
+            query.start_after = page.last;
         }
     }
 }

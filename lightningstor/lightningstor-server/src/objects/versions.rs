@@ -1,18 +1,18 @@
-//! Versions of objects, one by one: read, and deleted for good.
+//! Reads, updates and permanently deletes individual object versions.
 
 use metadata_store::{Compare, MetadataStore as _, Scan, StoreError, Version, Write};
 
-use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, replace::Known};
+use super::{ATTEMPTS_MAX, Condition, ObjectError, Objects, replace::HeadRecord};
 use crate::{
     acl::Acl,
     budgets::Footprint,
     catalog::Bucket,
     clock,
-    commits::{Change, Refused},
-    data::bury,
+    commits::{Change, CommitError},
+    data::release_data,
     locks::Lock,
     metadata::{
-        head::{Details, Head, HeaderField, LISTED_BYTES_MAX, Listed, TAGS, VersionId},
+        head::{Details, Head, HeadSummary, HeaderField, SUMMARY_BYTES_MAX, TAGS, VersionId},
         keys,
     },
     replication,
@@ -22,16 +22,15 @@ use crate::{
 /// How many noncurrent versions of a key are searched for an imported version ID.
 const IMPORTED_VERSIONS_MAX: usize = 1_000;
 
-/// A version, and the record that has it.
-pub(super) struct Found {
+/// A version and the key of its record.
+pub(super) struct VersionRecord {
     pub(super) path: String,
-    pub(super) known: Known,
-    /// It is the object that is there now.
-    pub(super) is_live: bool,
+    pub(super) record: HeadRecord,
+    pub(super) is_current: bool,
 }
 
 impl Objects {
-    /// The head of a version; without one, of the object that is there now.
+    /// Reads the head of a version, or of the current object if `version` is `None`.
     pub(crate) async fn version(
         &self,
         bucket: &Bucket,
@@ -39,23 +38,23 @@ impl Objects {
         version: Option<VersionId>,
     ) -> Result<Head, ObjectError> {
         let Some(version) = version else { return self.head(bucket, key).await };
-        let found = Box::pin(self.find_version(bucket, key, version)).await?;
-        let (_, head) = found.ok_or(ObjectError::NoVersion)?.known;
-        if head.listed.is_marker { Err(ObjectError::Marker) } else { Ok(head) }
+        let target = Box::pin(self.find_version(bucket, key, version)).await?;
+        let (_, head) = target.ok_or(ObjectError::NoVersion)?.record;
+        if head.summary.is_marker { Err(ObjectError::DeleteMarker) } else { Ok(head) }
     }
 
-    /// The delete marker that this version is or, without one, the newest. `None`: it is no delete marker.
-    pub(crate) async fn marker(
+    /// Returns the given version, or the latest one, if it is a delete marker.
+    pub(crate) async fn find_delete_marker(
         &self,
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
-    ) -> Result<Option<Listed>, ObjectError> {
+    ) -> Result<Option<HeadSummary>, ObjectError> {
         let head = match version {
-            Some(version) => self.find_version(bucket, key, version).await?.map(|found| found.known.1),
+            Some(version) => self.find_version(bucket, key, version).await?.map(|target| target.record.1),
             None => self.newest_versions(bucket, key, 1).await?.pop().map(|(_, (_, head))| head),
         };
-        Ok(head.map(|head| head.listed).filter(|listed| listed.is_marker))
+        Ok(head.map(|head| head.summary).filter(|summary| summary.is_marker))
     }
 
     pub(super) async fn find_version(
@@ -63,45 +62,53 @@ impl Objects {
         bucket: &Bucket,
         key: &str,
         version: VersionId,
-    ) -> Result<Option<Found>, ObjectError> {
+    ) -> Result<Option<VersionRecord>, ObjectError> {
         let path = keys::object(bucket.record.id, key);
-        let is_wanted =
-            |listed: &Listed| listed.version() == version || VersionId::Imported(listed.nonce) == version;
-        if let Some(known) = self.there(&path).await?
-            && is_wanted(&known.1.listed)
-        {
-            return Ok(Some(Found { path, known, is_live: true }));
-        }
-        let turn = match version {
-            VersionId::Numbered { turn, .. } => Some(turn),
-            VersionId::Imported(nonce) => Some(self.imported_turn(bucket, key, nonce).await?),
-            VersionId::Null => self.null_version(bucket, key).await?.map(|(_, (_, head))| head.listed.turn),
+        let matches = |summary: &HeadSummary| {
+            summary.version() == version || VersionId::Imported(summary.nonce) == version
         };
-        let Some(turn) = turn else { return Ok(None) };
-        let path = keys::version(bucket.record.id, key, turn);
-        let known = self.there(&path).await?.filter(|(_, head)| is_wanted(&head.listed));
-        Ok(known.map(|known| Found { path, known, is_live: false }))
+        if let Some(record) = self.load_head(&path).await?
+            && matches(&record.1.summary)
+        {
+            return Ok(Some(VersionRecord { path, record, is_current: true }));
+        }
+        let sequence = match version {
+            VersionId::Numbered { sequence, .. } => Some(sequence),
+            VersionId::Imported(nonce) => Some(self.find_imported_sequence(bucket, key, nonce).await?),
+            VersionId::Null => {
+                self.null_version(bucket, key).await?.map(|(_, (_, head))| head.summary.sequence)
+            }
+        };
+        let Some(sequence) = sequence else { return Ok(None) };
+        let path = keys::version(bucket.record.id, key, sequence);
+        let record = self.load_head(&path).await?.filter(|(_, head)| matches(&head.summary));
+        Ok(record.map(|record| VersionRecord { path, record, is_current: false }))
     }
 
-    async fn imported_turn(&self, bucket: &Bucket, key: &str, nonce: u64) -> Result<u64, ObjectError> {
-        let all = keys::versions(bucket.record.id);
-        let begins = keys::versions_of(bucket.record.id, key)[all.len()..].to_owned();
+    async fn find_imported_sequence(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        nonce: u64,
+    ) -> Result<u64, ObjectError> {
+        let store_prefix = keys::versions(bucket.record.id);
+        let begins = keys::versions_of(bucket.record.id, key)[store_prefix.len()..].to_owned();
         let scan = Scan {
             begins,
             limit: IMPORTED_VERSIONS_MAX,
-            value_bytes_max: Some(LISTED_BYTES_MAX),
-            ..Scan::under(all)
+            value_bytes_max: Some(SUMMARY_BYTES_MAX),
+            ..Scan::under(store_prefix)
         };
         for record in self.store.page(&scan, None).await?.records {
-            let listed = Listed::decode_from(&record.value).map_err(StoreError::from)?;
-            if listed.nonce == nonce {
-                return Ok(listed.turn);
+            let summary = HeadSummary::decode_from(&record.value).map_err(StoreError::from)?;
+            if summary.nonce == nonce {
+                return Ok(summary.sequence);
             }
         }
         Err(ObjectError::InvalidVersion)
     }
 
-    /// Commits a change of one version. False: it conflicted, and the bucket was read again for the next attempt.
+    /// Commits a change to one version. On a conflict, reloads the bucket and returns false.
     async fn try_change(
         &self,
         bucket: &mut Bucket,
@@ -114,22 +121,22 @@ impl Objects {
         }
         match self.commit_in(bucket, change).await {
             Ok(()) => Ok(true),
-            Err(Refused::Conflict(_)) => {
-                *bucket = self.again(bucket).await?;
+            Err(CommitError::Conflict(_)) => {
+                *bucket = self.reload_bucket(bucket).await?;
                 Ok(false)
             }
-            Err(refused) => Err(refused.into()),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// Replaces the ACL of the version that `authorized` is, unless its ACL has changed since.
+    /// Replaces the ACL of the version `authorized`, unless it has changed since authorization.
     pub(crate) async fn set_acl(
         &self,
         bucket: &Bucket,
         key: &str,
         authorized: &Head,
         acl: Option<Acl>,
-    ) -> Result<Listed, ObjectError> {
+    ) -> Result<HeadSummary, ObjectError> {
         let change = |details: &mut Details| {
             if details.acl != authorized.details.acl {
                 return Err(ObjectError::Contended);
@@ -137,44 +144,44 @@ impl Objects {
             details.acl.clone_from(&acl);
             Ok(())
         };
-        self.describe(bucket, key, Some(authorized.listed.version()), change).await
+        self.update_details(bucket, key, Some(authorized.summary.version()), change).await
     }
 
-    /// Changes the details of an object, or of a version of it; returns which version that is.
-    async fn describe(
+    /// Updates the details of a version or the current object, and returns its summary.
+    async fn update_details(
         &self,
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
         change: impl Fn(&mut Details) -> Result<(), ObjectError> + Send + Sync,
-    ) -> Result<Listed, ObjectError> {
+    ) -> Result<HeadSummary, ObjectError> {
         let bucket = &mut bucket.clone();
         for _ in 0..ATTEMPTS_MAX {
             let version = match version {
                 Some(version) => version,
-                None => self.head(bucket, key).await?.listed.version(),
+                None => self.head(bucket, key).await?.summary.version(),
             };
-            let found = self.find_version(bucket, key, version).await?.ok_or(ObjectError::NoVersion)?;
-            let (version, mut head) = found.known;
-            if head.listed.is_marker {
-                return Err(ObjectError::Marker);
+            let target = self.find_version(bucket, key, version).await?.ok_or(ObjectError::NoVersion)?;
+            let (version, mut head) = target.record;
+            if head.summary.is_marker {
+                return Err(ObjectError::DeleteMarker);
             }
-            let paid = head.details.charged_bytes;
-            let old_size = head.clone().charged(key).footprint();
+            let old_charge = head.details.charged_bytes;
+            let old_size = head.clone().with_charge(key).footprint();
             change(&mut head.details)?;
-            head = head.charged(key);
-            // Only growth raises the charge, also of an object that an earlier release did not charge.
+            head = head.with_charge(key);
+            // Only growth raises the charge, even for an object that an earlier release did not charge.
             if head.footprint().bytes <= old_size.bytes {
-                head.details.charged_bytes = head.details.charged_bytes.min(paid);
+                head.details.charged_bytes = head.details.charged_bytes.min(old_charge);
             }
             let mut change = Change {
-                compares: vec![Compare { key: found.path.clone(), version }],
-                writes: vec![Write::Put { key: found.path, value: head.encode() }],
+                compares: vec![Compare { key: target.path.clone(), version }],
+                writes: vec![Write::Put { key: target.path, value: head.encode() }],
                 ..Change::default()
             };
-            change.charge(bucket.record.id, head.footprint() + -Footprint::of(paid));
+            change.charge(bucket.record.id, head.footprint() + -Footprint::from_charge(old_charge));
             if self.try_change(bucket, key, change).await? {
-                return Ok(head.listed);
+                return Ok(head.summary);
             }
         }
         Err(ObjectError::Contended)
@@ -187,7 +194,7 @@ impl Objects {
         key: &str,
         version: Option<VersionId>,
         tags: &Tags,
-    ) -> Result<Listed, ObjectError> {
+    ) -> Result<HeadSummary, ObjectError> {
         let change = |details: &mut Details| {
             details.headers.retain(|field| field.name != TAGS);
             if !tags.is_empty() {
@@ -195,36 +202,38 @@ impl Objects {
             }
             Ok(())
         };
-        self.describe(bucket, key, version, change).await
+        self.update_details(bucket, key, version, change).await
     }
 
-    /// Changes until when an object is retained, or ends its retention.
-    pub(crate) async fn retain(
+    /// Sets or removes a version's retention.
+    pub(crate) async fn set_retention(
         &self,
         bucket: &Bucket,
         key: &str,
         version: Option<VersionId>,
-        wanted: Lock,
+        requested: Lock,
         bypasses: bool,
     ) -> Result<(), ObjectError> {
         let now = self.data.earliest_unix_ms();
         let limits = self.budgets.limits(&bucket.record.project).await?;
         let change = |details: &mut Details| {
             let lock = details.lock.unwrap_or_default();
-            if !lock.may_become(&wanted, now, bypasses) {
+            if !lock.allows_change_to(&requested, now, bypasses) {
                 return Err(ObjectError::Locked);
             }
-            if wanted.until_unix_ms > lock.until_unix_ms || wanted.mode != lock.mode {
-                limits.check_retention(&bucket.record, &wanted, clock::unix_ms()).map_err(Refused::from)?;
+            if requested.until_unix_ms > lock.until_unix_ms || requested.mode != lock.mode {
+                limits
+                    .check_retention(&bucket.record, &requested, clock::unix_ms())
+                    .map_err(CommitError::from)?;
             }
-            details.lock = Some(Lock { is_held: lock.is_held, ..wanted });
+            details.lock = Some(Lock { is_held: lock.is_held, ..requested });
             Ok(())
         };
-        self.describe(bucket, key, version, change).await.map(drop)
+        self.update_details(bucket, key, version, change).await.map(drop)
     }
 
-    /// Puts an object under legal hold, or ends that.
-    pub(crate) async fn hold(
+    /// Sets or removes a version's legal hold.
+    pub(crate) async fn set_legal_hold(
         &self,
         bucket: &Bucket,
         key: &str,
@@ -235,11 +244,11 @@ impl Objects {
             details.lock = Some(Lock { is_held, ..details.lock.unwrap_or_default() });
             Ok(())
         };
-        self.describe(bucket, key, version, change).await.map(drop)
+        self.update_details(bucket, key, version, change).await.map(drop)
     }
 
-    /// Deletes a version for good; returns what it was. If it was the newest one, the one before it takes its place. `bypasses`: its
-    /// retention may be bypassed, if its mode allows that.
+    /// Permanently deletes a version and returns its summary. If it was the latest, the previous version
+    /// becomes the latest. `bypasses` overrides governance retention.
     pub(crate) async fn delete_version(
         &self,
         bucket: &Bucket,
@@ -247,26 +256,27 @@ impl Objects {
         version: VersionId,
         bypasses: bool,
         condition: &Condition,
-    ) -> Result<Option<Listed>, ObjectError> {
-        let is_met =
-            |found: &Found, _change: &Change| condition.check(Some(&found.known.1.listed)).map(|()| true);
-        self.delete_if(bucket, key, (version, bypasses), is_met).await
+    ) -> Result<Option<HeadSummary>, ObjectError> {
+        let meets_condition = |target: &VersionRecord, _change: &Change| {
+            condition.check(Some(&target.record.1.summary)).map(|()| true)
+        };
+        self.delete_if(bucket, key, (version, bypasses), meets_condition).await
     }
 
-    /// Deletes a noncurrent version or a delete marker for good, as a rule has judged it. Since then, a client may have written it
-    /// anew, or made it the object that is there now, or what hides a deleted one; it stays then.
-    pub(crate) async fn delete_judged(
+    /// Permanently deletes a noncurrent version or delete marker for a lifecycle rule. Does nothing if the
+    /// version has since been rewritten or become current, or if deleting it would restore a deleted object.
+    pub(crate) async fn delete_expired_version(
         &self,
         bucket: &Bucket,
         key: &str,
-        judged: &Listed,
+        expected: &HeadSummary,
     ) -> Result<(), ObjectError> {
-        let live = keys::object(bucket.record.id, key);
-        let is_as_judged = |found: &Found, change: &Change| {
-            let brings_back = change.writes.iter().any(|write| write.key() == live);
-            Ok(!found.is_live && found.known.1.listed == *judged && !brings_back)
+        let current_path = keys::object(bucket.record.id, key);
+        let is_unchanged = |target: &VersionRecord, change: &Change| {
+            let restores_object = change.writes.iter().any(|write| write.key() == current_path);
+            Ok(!target.is_current && target.record.1.summary == *expected && !restores_object)
         };
-        self.delete_if(bucket, key, (judged.version(), false), is_as_judged).await.map(drop)
+        self.delete_if(bucket, key, (expected.version(), false), is_unchanged).await.map(drop)
     }
 
     async fn delete_if(
@@ -274,76 +284,82 @@ impl Objects {
         bucket: &Bucket,
         key: &str,
         (version, bypasses): (VersionId, bool),
-        is_right: impl Fn(&Found, &Change) -> Result<bool, ObjectError> + Send + Sync,
-    ) -> Result<Option<Listed>, ObjectError> {
+        should_delete: impl Fn(&VersionRecord, &Change) -> Result<bool, ObjectError> + Send + Sync,
+    ) -> Result<Option<HeadSummary>, ObjectError> {
         let bucket = &mut bucket.clone();
         for _ in 0..ATTEMPTS_MAX {
-            let Some(found) = self.find_version(bucket, key, version).await? else { return Ok(None) };
-            let (_, head) = &found.known;
-            // A clock that is ahead must not end a lock too soon.
+            let Some(target) = self.find_version(bucket, key, version).await? else { return Ok(None) };
+            let (_, head) = &target.record;
+            // Use the slowest clock, so that a fast one ends no retention early.
             let now = self.data.earliest_unix_ms();
             if head.details.lock.is_some_and(|lock| lock.forbids_deletion(now, bypasses)) {
                 return Err(ObjectError::Locked);
             }
-            let change = self.without(bucket, key, &found).await?;
-            if !is_right(&found, &change)? {
+            let change = self.version_deletion(bucket, key, &target).await?;
+            if !should_delete(&target, &change)? {
                 return Ok(None);
             }
             if self.try_change(bucket, key, change).await? {
-                return Ok(Some(found.known.1.listed));
+                return Ok(Some(target.record.1.summary));
             }
         }
         Err(ObjectError::Contended)
     }
 
-    /// The commit that deletes a version.
-    async fn without(&self, bucket: &Bucket, key: &str, found: &Found) -> Result<Change, ObjectError> {
+    /// Builds the change that deletes a version.
+    async fn version_deletion(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        target: &VersionRecord,
+    ) -> Result<Change, ObjectError> {
         let id = bucket.record.id;
-        let (version, head) = &found.known;
+        let (version, head) = &target.record;
         let mut change = Change {
-            compares: vec![Compare { key: found.path.clone(), version: *version }],
-            writes: vec![Write::Delete { key: found.path.clone() }],
+            compares: vec![Compare { key: target.path.clone(), version: *version }],
+            writes: vec![Write::Delete { key: target.path.clone() }],
             ..Change::default()
         };
-        change.lose(id, head);
-        bury(head, &mut change);
-        let mut is_null = head.listed.version() == VersionId::Null && !found.is_live;
-        let live = keys::object(id, key);
-        let is_newest = found.is_live || {
-            let newest = match self.there(&live).await? {
-                Some((version, _)) => Some(Compare { key: live.clone(), version }),
+        change.remove_version_usage(id, head);
+        release_data(head, &mut change);
+        let mut is_null = head.summary.version() == VersionId::Null && !target.is_current;
+        let current_path = keys::object(id, key);
+        let is_newest = target.is_current || {
+            let newest = match self.load_head(&current_path).await? {
+                Some((version, _)) => Some(Compare { key: current_path.clone(), version }),
                 None => {
                     let newest = self.newest_versions(bucket, key, 1).await?;
                     newest.into_iter().next().map(|(path, (version, _))| Compare { key: path, version })
                 }
             };
-            let newer = newest.filter(|newest| newest.key != found.path);
+            let newer = newest.filter(|newest| newest.key != target.path);
             let is_newest = newer.is_none();
-            // If that goes at the same moment, the object comes back that this marker says was deleted.
-            change.compares.extend(newer.filter(|_| head.listed.is_marker));
+            // If the newer version is deleted concurrently, this marker is the latest, and deleting it must
+            // restore the object.
+            change.compares.extend(newer.filter(|_| head.summary.is_marker));
             is_newest
         };
         if is_newest {
-            if !found.is_live {
-                change.compares.push(Compare { key: live.clone(), version: Version::ABSENT });
+            if !target.is_current {
+                change.compares.push(Compare { key: current_path.clone(), version: Version::ABSENT });
             }
-            // Who adds a version compares the turn behind this one.
-            let next = keys::version(id, key, head.listed.turn + 1);
+            // Conflict with a concurrent writer that takes the next sequence number.
+            let next = keys::version(id, key, head.summary.sequence + 1);
             change.compares.push(Compare { key: next, version: Version::ABSENT });
-            let before = self.newest_versions(bucket, key, 2).await?;
-            let before = before.into_iter().find(|(path, _)| *path != found.path);
-            if let Some((path, (version, before))) = before {
-                // Also if it says that the object was deleted: that may be taken back at the same moment.
+            let previous = self.newest_versions(bucket, key, 2).await?;
+            let previous = previous.into_iter().find(|(path, _)| *path != target.path);
+            if let Some((path, (version, previous))) = previous {
+                // Compare a delete marker too, because it may be deleted concurrently.
                 change.compares.push(Compare { key: path.clone(), version });
-                if !before.listed.is_marker {
+                if !previous.summary.is_marker {
                     change.writes.push(Write::Delete { key: path });
-                    change.writes.retain(|write| write.key() != live);
-                    change.writes.push(Write::Put { key: live, value: before.encode() });
-                    is_null |= before.listed.version() == VersionId::Null;
+                    change.writes.retain(|write| write.key() != current_path);
+                    change.writes.push(Write::Put { key: current_path, value: previous.encode() });
+                    is_null |= previous.summary.version() == VersionId::Null;
                 }
             }
         }
-        // Its record names one that stands among the versions.
+        // The pointer record exists only while the `null` version is in the versions range.
         if is_null {
             change.writes.push(Write::Delete { key: keys::null_version(id, key) });
         }

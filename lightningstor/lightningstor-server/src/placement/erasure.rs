@@ -1,41 +1,40 @@
-//! Erasure coding between blocks and shards.
+//! Reed–Solomon coding between blocks and shards.
 //!
-//! The first shards are the block, cut into equal parts; the others are computed of them (Reed–Solomon). As many shards as there
-//! are parts make the block again, whichever they are. They need not be whole: what is at the same place in each goes together,
-//! in steps of 64 bytes (`reed-solomon-simd`, `algorithm.md`).
+//! A block is split into `k` equal data shards, followed by parity shards. Any `k` shards reconstruct it.
+//! Coding works on independent 64-byte columns, so a range can be reconstructed from the same range of other
+//! shards (`reed-solomon-simd`, `algorithm.md`).
 
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Bytes, BytesMut};
 
-/// Shards can be cut at multiples of this.
+/// The alignment at which shard ranges can be decoded independently.
 const COLUMN_BYTES: usize = 64;
-/// Copies of a block, where there are disks for as many.
+/// The number of replicas, given enough disks.
 const COPIES: usize = 3;
 
-/// How blocks are kept.
+/// A block's redundancy scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum ErasureCode {
-    /// Whole, on up to three disks.
+    /// Up to three replicas.
     Copies,
-    /// In two parts and a third shard: one may be lost, for half as much room again.
+    /// Two data shards and one parity shard. Tolerates one loss at 50% overhead.
     TwoAndOne,
-    /// In four parts and two more shards: two may be lost, for half as much room again.
+    /// Four data shards and two parity shards. Tolerates two losses at 50% overhead.
     FourAndTwo,
 }
 
-/// Shards that do not make a block.
+/// A Reed–Solomon encoding or decoding error.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
 #[error("could not reconstruct the block from these shards")]
 pub(crate) struct CodeError(#[from] reed_solomon_simd::Error);
 
 impl ErasureCode {
-    /// All there are.
     #[cfg(test)]
     pub(crate) const ALL: [Self; 3] = [Self::Copies, Self::TwoAndOne, Self::FourAndTwo];
 
-    /// How many shards make a block.
-    pub(crate) fn parts(self) -> usize {
+    /// The number of shards needed to reconstruct a block.
+    pub(crate) fn data_shards(self) -> usize {
         match self {
             Self::Copies => 1,
             Self::TwoAndOne => 2,
@@ -43,7 +42,7 @@ impl ErasureCode {
         }
     }
 
-    /// How many slots of a group have a shard of each block, where there are disks for all of them.
+    /// The total number of shards or replicas of a block, given enough disks.
     pub(crate) fn slots(self) -> usize {
         match self {
             Self::Copies => COPIES,
@@ -52,7 +51,7 @@ impl ErasureCode {
         }
     }
 
-    /// The shard that a slot has.
+    /// The index of the shard stored in a slot, or `None` if the code does not use the slot.
     pub(crate) fn shard_of(self, slot: usize) -> Option<u8> {
         let shard = if self == Self::Copies { 0 } else { slot };
         u8::try_from(shard).ok().filter(|_| slot < self.slots())
@@ -62,77 +61,78 @@ impl ErasureCode {
     pub(crate) fn shard_bytes(self, block_bytes: usize) -> usize {
         match self {
             Self::Copies => block_bytes,
-            _ => block_bytes.div_ceil(self.parts()).next_multiple_of(COLUMN_BYTES),
+            _ => block_bytes.div_ceil(self.data_shards()).next_multiple_of(COLUMN_BYTES),
         }
     }
 
-    /// Makes the shards of a block. Of copies there is one.
-    ///
-    /// # Errors
-    /// Never, for a block that is not empty.
-    pub(crate) fn cut(self, block: &Bytes) -> Result<Vec<Bytes>, CodeError> {
+    /// Encodes a block into shards; replication yields one. Fails only for an empty block.
+    pub(crate) fn encode(self, block: &Bytes) -> Result<Vec<Bytes>, CodeError> {
         if self == Self::Copies {
             return Ok(vec![block.clone()]);
         }
         let bytes = self.shard_bytes(block.len());
-        let mut shards: Vec<_> = (0..self.parts()).map(|part| padded(block, part * bytes, bytes)).collect();
-        let more = reed_solomon_simd::encode(self.parts(), self.slots() - self.parts(), &shards)?;
-        shards.extend(more.into_iter().map(Bytes::from));
+        let mut shards: Vec<_> =
+            (0..self.data_shards()).map(|part| padded(block, part * bytes, bytes)).collect();
+        let parity =
+            reed_solomon_simd::encode(self.data_shards(), self.slots() - self.data_shards(), &shards)?;
+        shards.extend(parity.into_iter().map(Bytes::from));
         Ok(shards)
     }
 
-    /// Makes a shard, or the same part of it, of others.
-    ///
-    /// # Errors
-    /// When there are too few, or they are not of the same size.
-    pub(crate) fn restore(self, others: &BTreeMap<u8, Bytes>, wanted: u8) -> Result<Bytes, CodeError> {
-        if let Some(there) = others.get(&wanted) {
-            return Ok(there.clone());
+    /// Reconstructs a shard, or a range of it, from other shards. Fails if they are too few or differ in
+    /// length.
+    pub(crate) fn reconstruct(self, others: &BTreeMap<u8, Bytes>, target: u8) -> Result<Bytes, CodeError> {
+        if let Some(shard) = others.get(&target) {
+            return Ok(shard.clone());
         }
-        let (parts, more) = (self.parts(), self.slots() - self.parts());
+        let data_count = self.data_shards();
+        let parity_count = self.slots() - self.data_shards();
         let numbered = || others.iter().map(|(shard, data)| (usize::from(*shard), data));
-        let own = numbered().filter(|(shard, _)| *shard < parts);
-        let computed =
-            numbered().filter(|(shard, _)| *shard >= parts).map(|(shard, data)| (shard - parts, data));
-        let mut restored = reed_solomon_simd::decode(parts, more, own.clone(), computed)?;
-        let wanted = usize::from(wanted);
-        if wanted < parts {
-            return Ok(restored.remove(&wanted).unwrap_or_default().into());
+        let data_shards = numbered().filter(|(shard, _)| *shard < data_count);
+        let parity_shards = numbered()
+            .filter(|(shard, _)| *shard >= data_count)
+            .map(|(shard, data)| (shard - data_count, data));
+        let mut restored =
+            reed_solomon_simd::decode(data_count, parity_count, data_shards.clone(), parity_shards)?;
+        let target = usize::from(target);
+        if target < data_count {
+            return Ok(restored.remove(&target).unwrap_or_default().into());
         }
-        let mut whole: BTreeMap<usize, Bytes> = own.map(|(shard, data)| (shard, data.clone())).collect();
-        whole.extend(restored.into_iter().map(|(shard, data)| (shard, data.into())));
-        let mut computed = reed_solomon_simd::encode(parts, more, whole.into_values())?;
-        Ok(computed.swap_remove(wanted - parts).into())
+        let mut all_data: BTreeMap<usize, Bytes> =
+            data_shards.map(|(shard, data)| (shard, data.clone())).collect();
+        all_data.extend(restored.into_iter().map(|(shard, data)| (shard, data.into())));
+        let mut parity_shards = reed_solomon_simd::encode(data_count, parity_count, all_data.into_values())?;
+        Ok(parity_shards.swap_remove(target - data_count).into())
     }
 
-    /// Which parts of which shards a part of a block is, in order.
-    pub(crate) fn pieces(
+    /// Maps a block range to ranges of its data shards, in order.
+    pub(crate) fn shard_ranges(
         self,
         block_bytes: usize,
         range: Range<usize>,
     ) -> impl Iterator<Item = (u8, Range<usize>)> {
         let bytes = self.shard_bytes(block_bytes);
-        (0_u8..).take(self.parts()).filter_map(move |shard| {
+        (0_u8..).take(self.data_shards()).filter_map(move |shard| {
             let start = usize::from(shard) * bytes;
-            let own = range.start.max(start)..range.end.min(start + bytes);
-            (!own.is_empty()).then(|| (shard, own.start - start..own.end - start))
+            let overlap = range.start.max(start)..range.end.min(start + bytes);
+            (!overlap.is_empty()).then(|| (shard, overlap.start - start..overlap.end - start))
         })
     }
 
-    /// The smallest part of shards that has this part and can be restored alone.
+    /// Expands a shard range to column boundaries, so that it can be reconstructed alone.
     pub(crate) fn columns(range: &Range<usize>) -> Range<usize> {
         range.start / COLUMN_BYTES * COLUMN_BYTES..range.end.next_multiple_of(COLUMN_BYTES)
     }
 }
 
-/// So many bytes from a place on, with zeros behind the end.
+/// Returns `bytes` bytes starting at `from`, padded with zeros past the end of the block.
 fn padded(block: &Bytes, from: usize, bytes: usize) -> Bytes {
-    let own = block.slice(from.min(block.len())..(from + bytes).min(block.len()));
-    if own.len() == bytes {
-        return own;
+    let overlap = block.slice(from.min(block.len())..(from + bytes).min(block.len()));
+    if overlap.len() == bytes {
+        return overlap;
     }
     let mut padded = BytesMut::with_capacity(bytes);
-    padded.extend_from_slice(&own);
+    padded.extend_from_slice(&overlap);
     padded.resize(bytes, 0);
     padded.freeze()
 }
@@ -148,41 +148,45 @@ mod tests {
     }
 
     #[test]
-    fn block_survives_the_loss_of_as_many_shards_as_its_code_says() {
+    fn lost_shards_are_reconstructed() {
         for code in [ErasureCode::TwoAndOne, ErasureCode::FourAndTwo] {
-            let shards = code.cut(&block(100_001)).unwrap();
+            let shards = code.encode(&block(100_001)).unwrap();
             assert_eq!(shards.len(), code.slots());
             for (one, two) in (0..shards.len()).flat_map(|one| (0..shards.len()).map(move |two| (one, two))) {
-                let is_left = |shard: usize| shard != one && (shard != two || code == ErasureCode::TwoAndOne);
-                let left = (0..).zip(&shards).filter(|(shard, _)| is_left(usize::from(*shard)));
-                let left: BTreeMap<u8, Bytes> = left.map(|(shard, data)| (shard, data.clone())).collect();
+                let survives =
+                    |shard: usize| shard != one && (shard != two || code == ErasureCode::TwoAndOne);
+                let survivors = (0..).zip(&shards).filter(|(shard, _)| survives(usize::from(*shard)));
+                let survivors: BTreeMap<u8, Bytes> =
+                    survivors.map(|(shard, data)| (shard, data.clone())).collect();
                 for lost in [one, two] {
-                    let restored = code.restore(&left, u8::try_from(lost).unwrap()).unwrap();
-                    assert_eq!(restored, shards[lost], "{code:?}: {lost} of {left:?}");
+                    let restored = code.reconstruct(&survivors, u8::try_from(lost).unwrap()).unwrap();
+                    assert_eq!(restored, shards[lost], "{code:?}: {lost} of {survivors:?}");
                 }
             }
         }
     }
 
     #[test]
-    fn too_few_shards_are_refused() {
-        let shards = ErasureCode::FourAndTwo.cut(&block(1_000)).unwrap();
+    fn reconstruction_fails_with_too_few_shards() {
+        let shards = ErasureCode::FourAndTwo.encode(&block(1_000)).unwrap();
         let three = (0..).zip(shards).skip(1).take(3).collect();
-        ErasureCode::FourAndTwo.restore(&three, 0).unwrap_err();
+        ErasureCode::FourAndTwo.reconstruct(&three, 0).unwrap_err();
     }
 
     proptest! {
         #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
         #[test]
-        fn any_part_is_read_from_its_shards_or_from_the_same_part_of_others(
+        fn any_range_is_readable_with_one_lost_shard(
             bytes in 1_usize..20_000, from: prop::sample::Index, to: prop::sample::Index, which in 0_usize..3, lost in 0_u8..6,
         ) {
-            let (code, block) = (ErasureCode::ALL[which], block(bytes));
-            let (from, to) = (from.index(bytes + 1), to.index(bytes + 1));
-            let shards = code.cut(&block).unwrap();
+            let code = ErasureCode::ALL[which];
+                        let block = block(bytes);
+                        let from = from.index(bytes + 1);
+                        let to = to.index(bytes + 1);
+            let shards = code.encode(&block).unwrap();
             let mut read = BytesMut::new();
-            for (shard, part) in code.pieces(bytes, from..to.max(from)) {
+            for (shard, part) in code.shard_ranges(bytes, from..to.max(from)) {
                 if shard != lost || code == ErasureCode::Copies {
                     read.extend_from_slice(&shards[usize::from(shard)][part]);
                     continue;
@@ -190,7 +194,7 @@ mod tests {
                 let columns = ErasureCode::columns(&part);
                 let others = (0..).zip(&shards).filter(|(other, _)| *other != lost);
                 let others = others.map(|(other, data)| (other, data.slice(columns.clone()))).collect();
-                let restored = code.restore(&others, lost).unwrap();
+                let restored = code.reconstruct(&others, lost).unwrap();
                 read.extend_from_slice(&restored[part.start - columns.start..part.end - columns.start]);
             }
             prop_assert_eq!(read, block.slice(from..to.max(from)));

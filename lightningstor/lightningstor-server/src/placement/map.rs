@@ -1,32 +1,31 @@
 //! The placement map.
 
-/// Groups of blocks.
+/// The number of placement groups.
 pub(crate) const GROUPS: usize = 1_024;
-/// Disks of a group.
+/// The number of slots per group.
 pub(crate) const SLOTS: usize = 6;
 
-/// The group of a block. It is the block's for good: neighbours of one piece of data are in different ones.
+/// Returns a block's permanent placement group. Consecutive blocks are in different groups.
 pub(crate) fn group_of(data: &[u8; 16], block: u32) -> usize {
     let [.., a, b, c, d] = *data;
     let number = u32::from_be_bytes([a, b, c, d]).wrapping_add(block);
     usize::try_from(number).unwrap_or_default() % GROUPS
 }
 
-/// The place of one shard of each block of a group.
+/// Assigns one shard of every block in a group to a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Slot<D> {
-    /// The disk that has it.
     pub(crate) disk: D,
-    /// The disk does not have all of it yet.
+    /// Whether the disk is still backfilling the slot.
     pub(crate) is_filling: bool,
-    /// The disk that had it before, and keeps it until then.
+    /// The previous disk, which keeps the shards until the backfill finishes.
     pub(crate) former: Option<D>,
 }
 
-/// The disks of a group; `None` where there are too few of them.
+/// A group's slots. A slot is `None` if the cluster has too few disks.
 pub(crate) type Group<D> = [Option<Slot<D>>; SLOTS];
 
-/// The disks of all groups.
+/// The slots of all placement groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Map<D>(Vec<Group<D>>);
 
@@ -37,10 +36,10 @@ impl<D: Copy> Default for Map<D> {
 }
 
 impl<D: Copy + PartialEq> Map<D> {
-    /// A map of these groups; those that are missing have no disks.
+    /// Builds a map from `groups`, padded with empty ones.
     pub(crate) fn new(groups: impl IntoIterator<Item = Group<D>>) -> Self {
-        let none = std::iter::repeat([None; SLOTS]);
-        Self(groups.into_iter().chain(none).take(GROUPS).collect())
+        let empty_groups = std::iter::repeat([None; SLOTS]);
+        Self(groups.into_iter().chain(empty_groups).take(GROUPS).collect())
     }
 
     /// All groups, in order.
@@ -52,16 +51,16 @@ impl<D: Copy + PartialEq> Map<D> {
         &mut self.0
     }
 
-    /// The disk has everything of these groups that it is to have. Whether that is new.
-    pub(crate) fn finish(&mut self, disk: D, groups: &[usize]) -> bool {
-        let mut is_new = false;
+    /// Marks a disk's slots in these groups as backfilled. Returns whether the map changed.
+    pub(crate) fn finish_backfill(&mut self, disk: D, groups: &[usize]) -> bool {
+        let mut has_changed = false;
         for group in groups {
             let slots = self.0.get_mut(*group).into_iter().flatten().flatten();
             for slot in slots.filter(|slot| slot.disk == disk && slot.is_filling) {
                 *slot = Slot { disk, is_filling: false, former: None };
-                is_new = true;
+                has_changed = true;
             }
         }
-        is_new
+        has_changed
     }
 }

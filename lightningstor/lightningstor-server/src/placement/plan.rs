@@ -1,4 +1,4 @@
-//! The way to a better map.
+//! The placement planner: replaces lost disks, fills empty slots and rebalances.
 
 use std::{
     cmp::Ordering,
@@ -7,50 +7,47 @@ use std::{
 
 use super::{Group, Map, SLOTS, Slot};
 
-/// Slots that move at one time for no other reason than balance.
+/// The maximum number of rebalancing moves per step.
 const MOVES_MAX: usize = 256;
-/// Copies, and codes of three shards, are in the first slots alone, so these are balanced by themselves.
+/// Replication and 2+1 use only the first slots, so these are balanced separately.
 const FIRST_SLOTS: usize = 3;
 
-/// A disk, as the plan sees it.
+/// A disk as input to the planner.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member<D> {
-    /// Which.
     pub(crate) disk: D,
-    /// The machine, whose failure takes all its disks away.
-    pub(crate) machine: String,
-    /// Where the machine stands.
+    /// The node, whose disks fail together.
+    pub(crate) node: String,
     pub(crate) zone: String,
-    /// Its share of the data, beside the others' weights.
+    /// The disk's relative share of the data.
     pub(crate) weight: u64,
-    /// Whether it is to have any.
     pub(crate) state: State,
 }
 
 /// The state of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It is used.
-    Used,
-    /// It is being emptied, and has its shards until others have them.
+    /// The disk is in service.
+    Active,
+    /// The disk is being emptied, and keeps its shards until other disks have them.
     Draining,
-    /// The same, even where no other disk can take its slot.
+    /// Like `Draining`, but releases its slots even without a replacement.
     Leaving,
-    /// Its process has not answered for long.
-    Away,
-    /// Nothing can be written to it. It has its shards until others have them, but for those that it never got.
+    /// The disk's process has been unresponsive for too long.
+    Offline,
+    /// The disk is unwritable. It serves the shards that it has until other disks have them.
     Failed,
 }
 
 impl State {
-    /// Whether others can get from the disk what it has.
-    fn is_read(self) -> bool {
-        self != Self::Away
+    fn is_readable(self) -> bool {
+        self != Self::Offline
     }
 }
 
-/// The next map, if there is a better one than this. What is filling now is waited for, unless a disk has gone.
-pub(crate) fn next<D: Copy + Ord>(map: &Map<D>, members: &[Member<D>]) -> Option<Map<D>> {
+/// Returns an improved map, or `None` if nothing should change. Groups that are backfilling change only if
+/// they lose a disk.
+pub(crate) fn next_map<D: Copy + Ord>(map: &Map<D>, members: &[Member<D>]) -> Option<Map<D>> {
     let mut plan = Plan::new(map.clone(), members);
     plan.replace();
     plan.fill();
@@ -60,25 +57,26 @@ pub(crate) fn next<D: Copy + Ord>(map: &Map<D>, members: &[Member<D>]) -> Option
 
 struct Plan<D> {
     map: Map<D>,
-    disks: BTreeMap<D, Known>,
+    disks: BTreeMap<D, DiskLoad>,
 }
 
-/// What is known of a disk. Machines and zones are numbers here.
-struct Known {
-    machine: usize,
+/// The planner's state for a disk, with node and zone names interned as numbers.
+struct DiskLoad {
+    node: usize,
     zone: usize,
     weight: u64,
     state: State,
-    /// Its slots among the first ones, and among the others.
+    /// The disk's slot counts in the first and second halves of the groups.
     loads: [u64; 2],
 }
 
-/// What a disk costs in a slot: the less, the better. First how many disks of the group share its fate, then how full it is.
+/// The cost of assigning a slot to a disk. Lower is better: shared failure domains are compared first, then
+/// load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Cost {
-    on_machine: usize,
-    in_zone: usize,
-    /// Slots for its weight, in parts of [`UNIT`].
+    same_node: usize,
+    same_zone: usize,
+    /// Slots per unit of weight, in fixed point scaled by [`UNIT`].
     load: u128,
 }
 
@@ -89,12 +87,12 @@ fn load(slots: u64, weight: u64) -> u128 {
 }
 
 impl Cost {
-    /// Whether a slot should move here from where it costs `now`. For the load alone, it moves from disks that have more than is
-    /// fair to those that have less: other moves would be taken back.
-    fn is_worth_it(self, now: Self, fair_load: u128) -> bool {
-        match (self.on_machine, self.in_zone).cmp(&(now.on_machine, now.in_zone)) {
+    /// Whether a slot should move to this cost from `current`. A move for load alone must go from an
+    /// overloaded disk to an underloaded one, or it would be reversed later.
+    fn justifies_move(self, current: Self, fair_load: u128) -> bool {
+        match (self.same_node, self.same_zone).cmp(&(current.same_node, current.same_zone)) {
             Ordering::Less => true,
-            Ordering::Equal => self.load < now.load && self.load <= fair_load && now.load > fair_load,
+            Ordering::Equal => self.load < current.load && self.load <= fair_load && current.load > fair_load,
             Ordering::Greater => false,
         }
     }
@@ -102,189 +100,204 @@ impl Cost {
 
 impl<D: Copy + Ord> Plan<D> {
     fn new(map: Map<D>, members: &[Member<D>]) -> Self {
-        let (mut machines, mut zones) = (Numbers::default(), Numbers::default());
+        let mut nodes = Interner::default();
+        let mut zones = Interner::default();
         let mut disks = BTreeMap::new();
-        for Member { disk, machine, zone, weight, state } in members {
-            let (machine, zone) = (machines.of(machine), zones.of(zone));
-            disks.insert(*disk, Known { machine, zone, weight: *weight, state: *state, loads: [0; 2] });
+        for Member { disk, node, zone, weight, state } in members {
+            let node = nodes.intern(node);
+            let zone = zones.intern(zone);
+            disks.insert(*disk, DiskLoad { node, zone, weight: *weight, state: *state, loads: [0; 2] });
         }
         for group in map.groups() {
-            for (place, slot) in group.iter().enumerate() {
-                let known = slot.and_then(|slot| disks.get_mut(&slot.disk));
-                known.into_iter().for_each(|known| known.loads[half(place)] += 1);
+            for (slot_index, slot) in group.iter().enumerate() {
+                let info = slot.and_then(|slot| disks.get_mut(&slot.disk));
+                info.into_iter().for_each(|info| info.loads[half(slot_index)] += 1);
             }
         }
         Self { map, disks }
     }
 
     fn state(&self, disk: D) -> Option<State> {
-        self.disks.get(&disk).map(|known| known.state)
+        self.disks.get(&disk).map(|info| info.state)
     }
 
-    /// Gives slots of disks that are to have none to others.
+    /// Reassigns the slots of disks that are not in service.
     fn replace(&mut self) {
-        for number in 0..self.map.groups().len() {
-            for place in 0..SLOTS {
-                let group = self.map.groups()[number];
-                let Some(slot) = group[place] else { continue };
-                let former = slot.former.filter(|disk| self.state(*disk).is_some_and(State::is_read));
+        for group_index in 0..self.map.groups().len() {
+            for slot_index in 0..SLOTS {
+                let group = self.map.groups()[group_index];
+                let Some(slot) = group[slot_index] else { continue };
+                let former = slot.former.filter(|disk| self.state(*disk).is_some_and(State::is_readable));
                 let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
                 let new = match self.state(slot.disk) {
-                    Some(State::Used) => Some(Slot { former, ..slot }),
+                    Some(State::Active) => Some(Slot { former, ..slot }),
                     Some(State::Draining | State::Leaving) if !is_settled => Some(Slot { former, ..slot }),
                     state => {
-                        let better = self.best(number, place);
-                        let has_all = state.is_some_and(State::is_read) && !slot.is_filling;
-                        let former = if has_all { Some(slot.disk) } else { former };
-                        let new = better.map(|(disk, _)| Slot { disk, is_filling: true, former });
-                        let is_used = |other: &Slot<D>| self.state(other.disk) == Some(State::Used);
-                        let leaves = state == Some(State::Leaving) && group.iter().flatten().any(is_used);
-                        // Without a better one, a disk that may come back keeps its slot.
+                        let replacement = self.best_disk(group_index, slot_index);
+                        let has_all_shards = state.is_some_and(State::is_readable) && !slot.is_filling;
+                        let former = if has_all_shards { Some(slot.disk) } else { former };
+                        let new = replacement.map(|(disk, _)| Slot { disk, is_filling: true, former });
+                        let is_active = |other: &Slot<D>| self.state(other.disk) == Some(State::Active);
+                        let leaves = state == Some(State::Leaving) && group.iter().flatten().any(is_active);
+                        // Without a replacement, a disk that may return keeps its slot.
                         new.or_else(|| state.filter(|_| !leaves).map(|_| slot))
                     }
                 };
-                self.put(number, place, new);
+                self.set_slot(group_index, slot_index, new);
             }
         }
     }
 
-    /// Finds disks for slots that have none. No code is kept in four or five of them: a disk there could not be emptied, for nothing.
+    /// Assigns disks to empty slots. With fewer than six disks, only three slots are filled: no code uses
+    /// four or five, and the extra slots would prevent draining.
     fn fill(&mut self) {
-        let used = self.disks.values().filter(|known| known.state == State::Used).count();
-        let slots = if used < SLOTS { FIRST_SLOTS } else { SLOTS };
-        for number in 0..self.map.groups().len() {
-            for place in 0..slots {
-                let group = &self.map.groups()[number];
-                if group[place].is_none()
-                    && let Some((disk, _)) = self.best(number, place)
+        let active = self.disks.values().filter(|info| info.state == State::Active).count();
+        let slots = if active < SLOTS { FIRST_SLOTS } else { SLOTS };
+        for group_index in 0..self.map.groups().len() {
+            for slot_index in 0..slots {
+                let group = &self.map.groups()[group_index];
+                if group[slot_index].is_none()
+                    && let Some((disk, _)) = self.best_disk(group_index, slot_index)
                 {
-                    // Where nobody has anything, there is nothing to wait for.
+                    // A group that holds no data has nothing to backfill.
                     let is_filling =
                         group.iter().flatten().any(|slot| !slot.is_filling || slot.former.is_some());
-                    self.put(number, place, Some(Slot { disk, is_filling, former: None }));
-                } else if group[place].is_none() && place < FIRST_SLOTS {
-                    self.promote(number, place);
+                    self.set_slot(group_index, slot_index, Some(Slot { disk, is_filling, former: None }));
+                } else if group[slot_index].is_none() && slot_index < FIRST_SLOTS {
+                    self.promote(group_index, slot_index);
                 }
             }
         }
     }
 
-    /// Fills one of the first slots with the disk of a later one. After disks have left, copies have nowhere else to go.
-    fn promote(&mut self, number: usize, place: usize) {
-        let group = self.map.groups()[number];
+    /// Moves the disk of a later slot to one of the first slots. After disks have left, replicas have nowhere
+    /// else to go.
+    fn promote(&mut self, group_index: usize, slot_index: usize) {
+        let group = self.map.groups()[group_index];
         let mut later = (FIRST_SLOTS..SLOTS).rev().filter_map(|later| Some((later, group[later]?.disk)));
-        if let Some((later, disk)) = later.find(|(_, disk)| self.state(*disk) == Some(State::Used)) {
-            self.put(number, later, None);
-            self.put(number, place, Some(Slot { disk, is_filling: true, former: None }));
+        if let Some((later, disk)) = later.find(|(_, disk)| self.state(*disk) == Some(State::Active)) {
+            self.set_slot(group_index, later, None);
+            self.set_slot(group_index, slot_index, Some(Slot { disk, is_filling: true, former: None }));
         }
     }
 
-    /// Moves slots to disks that have less, or share less with others of the group.
+    /// Moves slots to disks that have less load or share fewer failure domains with the group.
     fn balance(&mut self) {
-        let (mut moves, fair) = (0, [0, FIRST_SLOTS].map(|place| self.fair_load(place)));
-        for number in 0..self.map.groups().len() {
-            for place in 0..SLOTS {
-                let group = &self.map.groups()[number];
+        let mut moves = 0;
+        let fair_loads = [0, FIRST_SLOTS].map(|slot_index| self.fair_load(slot_index));
+        for group_index in 0..self.map.groups().len() {
+            for slot_index in 0..SLOTS {
+                let group = &self.map.groups()[group_index];
                 let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-                if let Some(slot) = group[place].filter(|_| is_settled && moves < MOVES_MAX)
-                    && let Some(known) = self.disks.get(&slot.disk).filter(|known| known.state == State::Used)
-                    && let Some((disk, cost)) = self.best(number, place)
-                    && cost.is_worth_it(self.cost(group, place, known, 0), fair[half(place)])
+                if let Some(slot) = group[slot_index].filter(|_| is_settled && moves < MOVES_MAX)
+                    && let Some(info) = self.disks.get(&slot.disk).filter(|info| info.state == State::Active)
+                    && let Some((disk, cost)) = self.best_disk(group_index, slot_index)
+                    && cost
+                        .justifies_move(self.cost(group, slot_index, info, 0), fair_loads[half(slot_index)])
                 {
-                    self.put(number, place, Some(Slot { disk, is_filling: true, former: Some(slot.disk) }));
+                    self.set_slot(
+                        group_index,
+                        slot_index,
+                        Some(Slot { disk, is_filling: true, former: Some(slot.disk) }),
+                    );
                     moves += 1;
-                } else if let Some(other) = self.better_apart(number, place).filter(|_| moves < MOVES_MAX) {
-                    self.swap(number, place, other);
+                } else if let Some(other) =
+                    self.find_swap(group_index, slot_index).filter(|_| moves < MOVES_MAX)
+                {
+                    self.swap(group_index, slot_index, other);
                     moves += 1;
                 }
             }
         }
     }
 
-    /// Of a settled group, a slot behind the first ones whose disk shares less with them than the one in a first slot does. Where all
-    /// disks are in the group already, nothing else keeps copies apart.
-    fn better_apart(&self, number: usize, place: usize) -> Option<usize> {
-        let group = &self.map.groups()[number];
-        let machine = |place: usize| Some(self.disks.get(&group[place]?.disk)?.machine);
-        let is_shared = |own| (0..FIRST_SLOTS).any(|other| other != place && machine(other) == own);
+    /// Finds a later slot to swap with a first slot that shares its node with another. If every disk is
+    /// already in the group, only a swap can separate the replicas. Backfilling groups are skipped.
+    fn find_swap(&self, group_index: usize, slot_index: usize) -> Option<usize> {
+        let group = &self.map.groups()[group_index];
+        let node = |slot_index: usize| Some(self.disks.get(&group[slot_index]?.disk)?.node);
+        let is_shared =
+            |candidate| (0..FIRST_SLOTS).any(|other| other != slot_index && node(other) == candidate);
         let is_settled = !group.iter().flatten().any(|slot| slot.is_filling);
-        let is_wanted =
-            is_settled && place < FIRST_SLOTS && machine(place).is_some() && is_shared(machine(place));
-        let is_better = |other: &usize| machine(*other).is_some() && !is_shared(machine(*other));
-        (FIRST_SLOTS..SLOTS).find(|other| is_wanted && is_better(other))
+        let needs_swap = is_settled
+            && slot_index < FIRST_SLOTS
+            && node(slot_index).is_some()
+            && is_shared(node(slot_index));
+        let is_better = |other: &usize| node(*other).is_some() && !is_shared(node(*other));
+        (FIRST_SLOTS..SLOTS).find(|other| needs_swap && is_better(other))
     }
 
-    /// Two disks of a group change places.
-    fn swap(&mut self, number: usize, one: usize, other: usize) {
-        let group = self.map.groups()[number];
+    /// Swaps the disks of two slots in a group.
+    fn swap(&mut self, group_index: usize, one: usize, other: usize) {
+        let group = self.map.groups()[group_index];
         if let (Some(first), Some(second)) = (group[one], group[other]) {
             let slot = |to: Slot<D>, from: Slot<D>| Slot {
                 disk: to.disk,
                 is_filling: true,
                 former: Some(from.disk),
             };
-            self.put(number, one, Some(slot(second, first)));
-            self.put(number, other, Some(slot(first, second)));
+            self.set_slot(group_index, one, Some(slot(second, first)));
+            self.set_slot(group_index, other, Some(slot(first, second)));
         }
     }
 
     /// The load that all disks would have if it were spread evenly.
-    fn fair_load(&self, place: usize) -> u128 {
-        let used = || self.disks.values().filter(|known| known.state == State::Used);
-        let slots: u64 = used().map(|known| known.loads[half(place)]).sum();
-        load(slots, used().map(|known| known.weight).sum())
+    fn fair_load(&self, slot_index: usize) -> u128 {
+        let active = || self.disks.values().filter(|info| info.state == State::Active);
+        let slots: u64 = active().map(|info| info.loads[half(slot_index)]).sum();
+        load(slots, active().map(|info| info.weight).sum())
     }
 
-    /// The best disk for a slot among those that have none of the group, and what it would cost there.
-    fn best(&self, number: usize, place: usize) -> Option<(D, Cost)> {
-        let group = &self.map.groups()[number];
+    /// Returns the cheapest disk for a slot among those not yet in the group, and its cost.
+    fn best_disk(&self, group_index: usize, slot_index: usize) -> Option<(D, Cost)> {
+        let group = &self.map.groups()[group_index];
         let is_free = |disk: D| !group.iter().flatten().any(|slot| slot.disk == disk);
-        let free = self.disks.iter().filter(|(disk, known)| known.state == State::Used && is_free(**disk));
-        let costs = free.map(|(disk, known)| (*disk, self.cost(group, place, known, 1)));
-        // Of equal ones another one each time, so that the same disks are not always together.
-        let turn = |position: usize| (position + number * (place + 1)) % self.disks.len();
-        let best = costs.enumerate().min_by_key(|(position, (_, cost))| (*cost, turn(*position)));
+        let free = self.disks.iter().filter(|(disk, info)| info.state == State::Active && is_free(**disk));
+        let costs = free.map(|(disk, info)| (*disk, self.cost(group, slot_index, info, 1)));
+        // Rotate the tie-break, so that the same disks are not always grouped together.
+        let tie_break = |position: usize| (position + group_index * (slot_index + 1)) % self.disks.len();
+        let best = costs.enumerate().min_by_key(|(position, (_, cost))| (*cost, tie_break(*position)));
         best.map(|(_, best)| best)
     }
 
-    /// What it costs that a disk has this slot, with so many slots more than it has now.
-    fn cost(&self, group: &Group<D>, place: usize, known: &Known, more: u64) -> Cost {
-        let mut cost = Cost { on_machine: 0, in_zone: 0, load: 0 };
-        for (other, slot) in group.iter().enumerate().filter(|(other, _)| *other != place) {
-            let Some(there) = slot.and_then(|slot| self.disks.get(&slot.disk)) else { continue };
-            // What is in the first slots alone is not helped by all the others.
-            let weight = if half(place) + half(other) == 0 { SLOTS } else { 1 };
-            cost.on_machine += if there.machine == known.machine { weight } else { 0 };
-            cost.in_zone += if there.zone == known.zone { weight } else { 0 };
+    /// The cost of a disk in this slot if it had `extra_slots` more slots than now.
+    fn cost(&self, group: &Group<D>, slot_index: usize, info: &DiskLoad, extra_slots: u64) -> Cost {
+        let mut cost = Cost { same_node: 0, same_zone: 0, load: 0 };
+        for (other, slot) in group.iter().enumerate().filter(|(other, _)| *other != slot_index) {
+            let Some(neighbour) = slot.and_then(|slot| self.disks.get(&slot.disk)) else { continue };
+            // Conflicts among the first slots weigh more, because replicated data uses no others.
+            let weight = if half(slot_index) + half(other) == 0 { SLOTS } else { 1 };
+            cost.same_node += if neighbour.node == info.node { weight } else { 0 };
+            cost.same_zone += if neighbour.zone == info.zone { weight } else { 0 };
         }
-        cost.load = load(known.loads[half(place)] + more, known.weight);
+        cost.load = load(info.loads[half(slot_index)] + extra_slots, info.weight);
         cost
     }
 
-    fn put(&mut self, number: usize, place: usize, slot: Option<Slot<D>>) {
-        let before = std::mem::replace(&mut self.map.groups_mut()[number][place], slot);
-        if let Some(known) = before.and_then(|slot| self.disks.get_mut(&slot.disk)) {
-            known.loads[half(place)] -= 1;
+    fn set_slot(&mut self, group_index: usize, slot_index: usize, slot: Option<Slot<D>>) {
+        let previous = std::mem::replace(&mut self.map.groups_mut()[group_index][slot_index], slot);
+        if let Some(info) = previous.and_then(|slot| self.disks.get_mut(&slot.disk)) {
+            info.loads[half(slot_index)] -= 1;
         }
-        if let Some(known) = slot.and_then(|slot| self.disks.get_mut(&slot.disk)) {
-            known.loads[half(place)] += 1;
+        if let Some(info) = slot.and_then(|slot| self.disks.get_mut(&slot.disk)) {
+            info.loads[half(slot_index)] += 1;
         }
     }
 }
 
-/// Numbers for names.
+/// Assigns consecutive numbers to names.
 #[derive(Default)]
-struct Numbers<'a>(HashMap<&'a str, usize>);
+struct Interner<'a>(HashMap<&'a str, usize>);
 
-impl<'a> Numbers<'a> {
-    fn of(&mut self, name: &'a str) -> usize {
+impl<'a> Interner<'a> {
+    fn intern(&mut self, name: &'a str) -> usize {
         let next = self.0.len();
         *self.0.entry(name).or_insert(next)
     }
 }
 
-fn half(place: usize) -> usize {
-    usize::from(place >= FIRST_SLOTS)
+fn half(slot_index: usize) -> usize {
+    usize::from(slot_index >= FIRST_SLOTS)
 }
 
 #[cfg(test)]

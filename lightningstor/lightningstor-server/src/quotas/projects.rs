@@ -1,7 +1,8 @@
 //! Project quotas, summed over all buckets.
 //!
-//! Each process adds up the project's buckets every two seconds while it is written to, and counts its own changes in between. So writes
-//! that are under way, and those of other processes within that time, can exceed the quota.
+//! While a project receives writes, each process sums its buckets every two seconds, and adds its own changes
+//! in between. In-flight writes, and other processes' writes in that interval, can therefore exceed the
+//! quota.
 
 use std::{
     collections::HashMap,
@@ -13,18 +14,18 @@ use futures::future::try_join_all;
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use tokio::time::Instant;
 
-use super::{Books, Full, Quota};
+use super::{BucketUsage, Quota, QuotaExceeded};
 use crate::{
-    commits::Refused,
-    metadata::{ServiceStore, keys, records::BucketRecord, replacing},
+    commits::CommitError,
+    metadata::{ServiceStore, encode_replacement, keys, records::BucketRecord},
     usage::Usage,
 };
 
-const FRESH: Duration = Duration::from_secs(2);
-/// Buckets that are read at once.
+const CACHE_TTL: Duration = Duration::from_secs(2);
+/// The number of buckets read concurrently.
 const BUCKETS_MAX: usize = 64;
 
-/// The quotas of all projects. Clones share what was read.
+/// The quotas of all projects. Clones share the cache.
 #[derive(Debug, Clone)]
 pub(crate) struct ProjectQuotas {
     store: ServiceStore,
@@ -33,7 +34,7 @@ pub(crate) struct ProjectQuotas {
 
 #[derive(Debug, Default)]
 struct Cached {
-    read: Option<Instant>,
+    loaded_at: Option<Instant>,
     quota: Quota,
     used: Usage,
 }
@@ -43,63 +44,71 @@ impl ProjectQuotas {
         Self { store, cached: Arc::default() }
     }
 
-    /// Refuses a change of a bucket for which its project has no room.
-    pub(crate) async fn check(&self, bucket: &BucketRecord, change: Usage) -> Result<(), Refused> {
+    /// Rejects a change that would exceed the quota of the bucket's project.
+    pub(crate) async fn check(&self, bucket: &BucketRecord, change: Usage) -> Result<(), CommitError> {
         if change.fits(&Usage::default()) {
             return Ok(());
         }
         let mut cached = self.cached(&bucket.project).lock_owned().await;
-        if cached.read.is_none_or(|read| read.elapsed() > FRESH) {
+        if cached.loaded_at.is_none_or(|loaded_at| loaded_at.elapsed() > CACHE_TTL) {
             let (_, quota) = self.quota(&bucket.project).await?;
             let used =
                 if quota == Quota::default() { Usage::default() } else { self.used(&bucket.project).await? };
-            *cached = Cached { read: Some(Instant::now()), quota, used };
+            *cached = Cached { loaded_at: Some(Instant::now()), quota, used };
         }
         let Cached { quota, used, .. } = *cached;
-        match change.fits(&quota.left(&used)) {
+        match change.fits(&quota.remaining(&used)) {
             true => Ok(()),
-            false => Err(Refused::Full(Full { bucket: bucket.id, whose: "its project's", quota, used })),
+            false => Err(CommitError::Full(QuotaExceeded {
+                bucket: bucket.id,
+                scope: "its project's",
+                quota,
+                used,
+            })),
         }
     }
 
-    /// Counts a change that was committed.
+    /// Adds a committed change to the cached usage.
     pub(crate) async fn count(&self, project: &str, change: Usage) {
         self.cached(project).lock().await.used += change;
     }
 
-    /// Changes the limits that are given. The largest number removes one.
-    pub(crate) async fn set(&self, project: &str, given: Quota) -> Result<(), StoreError> {
-        let (key, (version, old)) = (keys::project_quota(project), self.quota(project).await?);
-        let merged = |given: Option<u64>, old| given.or(old).filter(|limit| *limit < u64::MAX);
+    /// Updates the given limits. `u64::MAX` removes a limit.
+    pub(crate) async fn set(&self, project: &str, update: Quota) -> Result<(), StoreError> {
+        let key = keys::project_quota(project);
+        let (version, old) = self.quota(project).await?;
+        let merge = |update: Option<u64>, old| update.or(old).filter(|limit| *limit < u64::MAX);
         let quota =
-            Quota { bytes: merged(given.bytes, old.bytes), objects: merged(given.objects, old.objects) };
+            Quota { bytes: merge(update.bytes, old.bytes), objects: merge(update.objects, old.objects) };
         if quota != old {
-            self.store.compare_and_set(&key, version, replacing(&self.store, &key, &quota).await?).await?;
-            self.cached(project).lock().await.read = None;
+            let value = encode_replacement(&self.store, &key, &quota).await?;
+            self.store.compare_and_set(&key, version, value).await?;
+            self.cached(project).lock().await.loaded_at = None;
         }
         Ok(())
     }
 
     pub(crate) async fn quota(&self, project: &str) -> Result<(Version, Quota), StoreError> {
         match self.store.get(&keys::project_quota(project), Version::ABSENT).await? {
-            Some(found) => Ok((found.version, found.decode()?)),
+            Some(record) => Ok((record.version, record.decode()?)),
             None => Ok((Version::ABSENT, Quota::default())),
         }
     }
 
-    /// What all buckets of a project hold.
+    /// Sums the usage of a project's buckets.
     pub(crate) async fn used(&self, project: &str) -> Result<Usage, StoreError> {
-        let (mut used, mut token) = (Usage::default(), None);
+        let mut used = Usage::default();
+        let mut token = None;
         loop {
-            let (page, mut reads) =
-                (self.store.scan(keys::BUCKETS, BUCKETS_MAX, token.as_ref()).await?, Vec::new());
+            let page = self.store.scan(keys::BUCKETS, BUCKETS_MAX, token.as_ref()).await?;
+            let mut reads = Vec::new();
             for record in &page.records {
                 let bucket: BucketRecord = record.decode()?;
                 if bucket.project == project {
-                    reads.push(Books::read(&self.store, bucket.id));
+                    reads.push(BucketUsage::read(&self.store, bucket.id));
                 }
             }
-            try_join_all(reads).await?.iter().for_each(|books| used += books.used());
+            try_join_all(reads).await?.iter().for_each(|snapshot| used += snapshot.used());
             token = page.next;
             if token.is_none() {
                 return Ok(used);
@@ -108,7 +117,7 @@ impl ProjectQuotas {
     }
 
     fn cached(&self, project: &str) -> Arc<tokio::sync::Mutex<Cached>> {
-        let mut all = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(all.entry(project.to_owned()).or_default())
+        let mut projects = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(projects.entry(project.to_owned()).or_default())
     }
 }

@@ -1,7 +1,7 @@
-//! Buckets that have refused something lately because they were full.
+//! Tracks buckets that recently rejected a write for exceeding a quota.
 //!
-//! Before the data of an object is sent, only these are asked whether there is room for it. For all others that would be one more
-//! question with each upload, and their commits find out anyway.
+//! Only these buckets are checked before an upload's body is sent. Checking all would add a read to every
+//! upload, and the commit enforces the quota anyway.
 
 use std::{
     collections::HashMap,
@@ -11,29 +11,28 @@ use std::{
 
 use uuid::Uuid;
 
-/// How long a bucket is asked after it has refused something.
-const LATELY: Duration = Duration::from_secs(60);
+/// How long a bucket is checked early after a rejection.
+const ENTRY_TTL: Duration = Duration::from_secs(60);
 const BUCKETS_MAX: usize = 1_000;
 
-/// Clones share what they know.
+/// The time of each bucket's last rejection. Clones share the entries.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct RecentlyFull(Arc<Mutex<HashMap<Uuid, Instant>>>);
 
 impl RecentlyFull {
-    fn known(&self) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
+    fn entries(&self) -> MutexGuard<'_, HashMap<Uuid, Instant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The bucket has just refused something.
-    pub(crate) fn note(&self, bucket: Uuid) {
-        let mut known = self.known();
-        known.retain(|_, at| at.elapsed() < LATELY);
-        if known.len() < BUCKETS_MAX {
-            known.insert(bucket, Instant::now());
+    pub(crate) fn record_rejection(&self, bucket: Uuid) {
+        let mut entries = self.entries();
+        entries.retain(|_, rejected_at| rejected_at.elapsed() < ENTRY_TTL);
+        if entries.len() < BUCKETS_MAX {
+            entries.insert(bucket, Instant::now());
         }
     }
 
-    pub(crate) fn has(&self, bucket: Uuid) -> bool {
-        self.known().get(&bucket).is_some_and(|at| at.elapsed() < LATELY)
+    pub(crate) fn contains(&self, bucket: Uuid) -> bool {
+        self.entries().get(&bucket).is_some_and(|rejected_at| rejected_at.elapsed() < ENTRY_TTL)
     }
 }

@@ -1,4 +1,4 @@
-//! Quotas beside processes that write at the same time, over a store in a folder.
+//! Tests quotas with concurrent processes on an embedded store.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::{
-    commits::{Change, Commits, Refused},
+    commits::{Change, CommitError, Commits},
     metadata::NAMESPACE,
 };
 
@@ -21,22 +21,23 @@ const BUCKET: Uuid = Uuid::from_u128(1);
 struct Cloud {
     store: ServiceStore,
     processes: Vec<Commits>,
-    _running: JoinSet<()>,
-    _folder: TempDir,
+    _tasks: JoinSet<()>,
+    _dir: TempDir,
 }
 
 impl Cloud {
     async fn new(processes: usize) -> Self {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
-        let (mut commits, mut running) = (Vec::new(), JoinSet::new());
+        let mut commits = Vec::new();
+        let mut tasks = JoinSet::new();
         for number in 0..processes {
             let (process, committer) = Commits::new(store.clone(), &format!("process-{number}"));
-            running.spawn(committer.run(CancellationToken::new()));
+            tasks.spawn(committer.run(CancellationToken::new()));
             commits.push(process);
         }
-        Self { store, processes: commits, _running: running, _folder: folder }
+        Self { store, processes: commits, _tasks: tasks, _dir: dir }
     }
 
     async fn set(&self, bytes: u64) {
@@ -46,10 +47,11 @@ impl Cloud {
     }
 
     async fn used(&self) -> i64 {
-        Books::read(&self.store, BUCKET).await.unwrap().used().bytes
+        BucketUsage::read(&self.store, BUCKET).await.unwrap().used().bytes
     }
 
-    /// Has a process write an object of so many bytes, or delete one of so many; whether there was room for it.
+    /// Writes an object through a process, or deletes one if `bytes` is negative. Returns false if the quota
+    /// is exceeded.
     async fn write(&self, process: usize, key: &str, bytes: i64) -> bool {
         let write =
             Write::Put { key: format!("/lightningstor/tests/{key}"), value: Bytes::from_static(b"1") };
@@ -57,32 +59,32 @@ impl Cloud {
         let change = Change { writes: vec![write], usage, ..Change::default() };
         match self.processes[process % self.processes.len()].commit(change).await {
             Ok(_) => true,
-            Err(Refused::Full(_)) => false,
-            Err(refused) => panic!("{refused:?}"),
+            Err(CommitError::Full(_)) => false,
+            Err(error) => panic!("{error:?}"),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quota_is_used_to_its_last_byte_and_never_exceeded() {
+async fn concurrent_writes_fill_quota_exactly() {
     let cloud = &Cloud::new(3).await;
     cloud.set(1_000).await;
-    for (bytes, written, used) in [(7, 142, 994), (1, 6, 1_000), (1, 0, 1_000)] {
+    for (bytes, expected_writes, used) in [(7, 142, 994), (1, 6, 1_000), (1, 0, 1_000)] {
         let write = async |number: usize| cloud.write(number, &format!("{bytes}/{number}"), bytes).await;
         let outcomes = join_all((0..300).map(write)).await;
-        let found = outcomes.into_iter().filter(|was_written| *was_written).count();
-        assert_eq!((found, cloud.used().await), (written, used), "objects of {bytes} bytes");
+        let accepted = outcomes.into_iter().filter(|was_written| *was_written).count();
+        assert_eq!((accepted, cloud.used().await), (expected_writes, used), "objects of {bytes} bytes");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bucket_beyond_its_quota_grows_again_when_enough_was_deleted() {
+async fn over_quota_bucket_accepts_writes_after_deletes() {
     let cloud = Cloud::new(2).await;
     for number in 0..10 {
         assert!(cloud.write(0, &number.to_string(), 100).await);
     }
     cloud.set(500).await;
-    // Who deletes does not get what is free either, as long as it is too little.
+    // While the bucket is over quota, even the deleting process cannot reuse the space.
     for number in 0..5 {
         assert!(!cloud.write(0, "more", 1).await && !cloud.write(1, "more", 1).await, "{number} deleted");
         assert!(cloud.write(1, &number.to_string(), -100).await);
@@ -98,7 +100,7 @@ async fn bucket_beyond_its_quota_grows_again_when_enough_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quota_that_is_set_while_all_write_holds_from_then_on() {
+async fn new_quota_applies_to_running_writers() {
     let cloud = &Cloud::new(2).await;
     let write = async |writer: usize| {
         let mut number = 0;
@@ -113,14 +115,14 @@ async fn quota_that_is_set_while_all_write_holds_from_then_on() {
         cloud.set(20_000).await;
         cloud.used().await
     };
-    let (used, _ended) = join(set, join_all((0..16).map(write))).await;
-    // If they were faster than the quota, they end where they were.
+    let (used, _writers) = join(set, join_all((0..16).map(write))).await;
+    // If the writers passed the quota before it was set, usage stops growing there.
     assert_eq!(cloud.used().await, used.max(20_000));
 }
 
-/// Of changes that share a commit, only those that need too much are refused.
+/// In a group commit, only the changes that do not fit are rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn small_objects_are_written_beside_one_that_is_too_large() {
+async fn oversized_write_does_not_fail_its_group() {
     let cloud = &Cloud::new(1).await;
     cloud.set(100).await;
     let write = async |number: usize| {

@@ -12,9 +12,9 @@ use crate::{
     metadata::{ServiceStore, keys},
 };
 
-/// Entries that one commit adds or removes.
+/// The maximum number of entries added or removed per commit.
 pub(super) const BATCH_MAX: usize = 500;
-/// Entries that a status report reads.
+/// The maximum number of entries read for a status report.
 const COUNTED_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,8 @@ pub(super) fn enqueue(replication: Uuid, key: &str) -> Result<Write, StoreError>
     Ok(Write::Put { key: keys::replication_queue(replication) + key, value })
 }
 
-/// Makes the change of an object depend on the bucket's settings being current, and queues it if they ask for replication.
+/// Makes an object change conditional on the bucket's version, and queues the key if the bucket is
+/// replicated.
 pub(crate) fn track(bucket: &Bucket, key: &str, change: &mut Change) -> Result<(), StoreError> {
     change.compares.push(Compare { key: keys::bucket(&bucket.name), version: bucket.version });
     change.writes.extend(bucket.record.replication.map(|id| enqueue(id, key)).transpose()?);
@@ -63,14 +64,15 @@ impl Backlog {
         if entries.is_empty() && record.scan_after.is_none() {
             return Ok(Self::default());
         }
-        let (mut failed_objects, mut error) = (0, record.error.clone());
+        let mut failed_objects = 0;
+        let mut error = record.error.clone();
         let mut oldest = record.behind_since_unix_ms.unwrap_or(u64::MAX);
-        for found in &entries {
-            let Entry { unix_ms, failure } = found.decode()?;
+        for entry in &entries {
+            let Entry { unix_ms, failure } = entry.decode()?;
             oldest = oldest.min(unix_ms);
             if let Some(failure) = failure {
                 failed_objects += 1;
-                error.get_or_insert_with(|| format!("{:?}: {}", &found.key[queue.len()..], failure.error));
+                error.get_or_insert_with(|| format!("{:?}: {}", &entry.key[queue.len()..], failure.error));
             }
         }
         Ok(Self {

@@ -5,7 +5,7 @@ use std::{io, ops::Range};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, HeaderValue};
 use lightningstor_client::{
-    Data, Found, S3Error,
+    Data, ObjectDownload, S3Error,
     copy::{Read, Source},
 };
 use lightningstor_md5::{Md5, Piece, update};
@@ -26,7 +26,7 @@ pub(super) struct LocalObject<'a> {
 
 impl<'a> LocalObject<'a> {
     pub(super) fn new(objects: &'a Objects, head: Head) -> Result<Self, ReplicationError> {
-        match objects.key_of(&head, None) {
+        match objects.decryption_key(&head, None) {
             Err(ObjectError::NeedsKey) => Err(ReplicationError::CustomerKey),
             key => Ok(Self { objects, head, key: key? }),
         }
@@ -41,7 +41,7 @@ impl<'a> LocalObject<'a> {
             }
         };
         set("content-type", "binary/octet-stream");
-        set("etag", &self.head.listed.etag());
+        set("etag", &self.head.summary.etag());
         set("x-amz-tagging-count", &self.head.tags().len().to_string());
         self.head.details.headers.iter().for_each(|field| set(&field.name, &field.value));
         headers
@@ -54,7 +54,7 @@ impl<'a> LocalObject<'a> {
 
 impl Source for LocalObject<'_> {
     fn head(&self) -> Read<'_, (HeaderMap, u64)> {
-        Box::pin(async { Ok((self.headers(), self.head.listed.bytes)) })
+        Box::pin(async { Ok((self.headers(), self.head.summary.bytes)) })
     }
 
     fn tags(&self) -> Read<'_, Option<HeaderValue>> {
@@ -64,22 +64,27 @@ impl Source for LocalObject<'_> {
 
     fn first_part(&self) -> Read<'_, Option<(u64, u64)>> {
         Box::pin(async {
-            Ok(self.head.parts().next().map(|first| (self.head.listed.parts.into(), first.end)))
+            Ok(self.head.parts().next().map(|first| (self.head.summary.parts.into(), first.end)))
         })
     }
 
-    fn open<'a>(&'a self, range: Option<Range<u64>>, _etag: Option<&'a str>) -> Read<'a, Found> {
-        let range = range.unwrap_or(0..self.head.listed.bytes);
+    fn open<'a>(&'a self, range: Option<Range<u64>>, _etag: Option<&'a str>) -> Read<'a, ObjectDownload> {
+        let range = range.unwrap_or(0..self.head.summary.bytes);
         Box::pin(async {
-            Ok(Found { headers: self.headers(), bytes: range.end - range.start, data: self.read(range) })
+            Ok(ObjectDownload {
+                headers: self.headers(),
+                bytes: range.end - range.start,
+                data: self.read(range),
+            })
         })
     }
 
     fn md5(&self, range: Range<u64>) -> Read<'_, Option<[u8; 16]>> {
         Box::pin(async {
-            let (mut md5, mut data) = (Md5::default(), self.read(range));
-            while let Some(piece) = data.try_next().await.map_err(S3Error::Unread)? {
-                update(&mut [Piece { of: &mut md5, data: &piece }]);
+            let mut md5 = Md5::default();
+            let mut data = self.read(range);
+            while let Some(chunk) = data.try_next().await.map_err(S3Error::Unread)? {
+                update(&mut [Piece { of: &mut md5, data: &chunk }]);
                 tokio::task::yield_now().await;
             }
             Ok(Some(md5.finish()))

@@ -1,4 +1,4 @@
-//! Runs one worker for each replicated bucket on the node that acts for the cluster, and reports their lag.
+//! Runs one worker per replicated bucket on the leader, and reports their lag.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -17,14 +17,14 @@ use super::{Backlog, ReplicationError, ReplicationRecord, Target, list, queue::B
 use crate::{commits::Change, metadata::keys, objects::Objects};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Objects in transit, over all buckets.
+/// The limit on concurrent object transfers across all buckets.
 const TRANSFERS_MAX: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct Supervisor {
     objects: Objects,
     condition: Condition,
-    /// That of the bucket that is furthest behind.
+    /// The largest lag of any bucket.
     pub(crate) lag_s: Gauge,
     transfers: Arc<Semaphore>,
     tasks: JoinSet<()>,
@@ -44,20 +44,20 @@ impl Supervisor {
         }
     }
 
-    pub(crate) async fn run(mut self, acting: watch::Receiver<bool>, stop: CancellationToken) {
+    pub(crate) async fn run(mut self, leadership: watch::Receiver<bool>, stop: CancellationToken) {
         while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
-            let is_acting = *acting.borrow();
-            if let Some(Err(error)) = stop.run_until_cancelled(self.reconcile(is_acting)).await {
+            let is_leader = *leadership.borrow();
+            if let Some(Err(error)) = stop.run_until_cancelled(self.reconcile(is_leader)).await {
                 tracing::debug!(error = %chain(&error), "could not read the replicated buckets");
             }
         }
     }
 
-    async fn reconcile(&mut self, is_acting: bool) -> Result<(), ReplicationError> {
-        let records = if is_acting { list(&self.objects.store).await? } else { Vec::new() };
+    async fn reconcile(&mut self, is_leader: bool) -> Result<(), ReplicationError> {
+        let records = if is_leader { list(&self.objects.store).await? } else { Vec::new() };
         let mut active = Vec::new();
         for record in records {
-            let bucket = self.objects.catalog.bucket_now(&record.bucket).await?;
+            let bucket = self.objects.catalog.fetch_bucket(&record.bucket).await?;
             match bucket.filter(|bucket| bucket.record.replication == Some(record.id)) {
                 Some(bucket) => active.push((record, bucket)),
                 None if self.workers.contains_key(&record.id) => {}
@@ -100,15 +100,15 @@ impl Supervisor {
         self.condition.ok_with(format!("replication of {} is {lag_s} s behind{failing}", record.bucket));
     }
 
-    /// Deletes a batch of the queue of a replication that has ended, and finally its record.
+    /// Deletes a batch of a stopped replication's queue, and with the last batch its record.
     async fn purge(&self, id: Uuid) -> Result<(), ReplicationError> {
         let page = self.objects.store.scan(&keys::replication_queue(id), BATCH_MAX, None).await?;
-        let own = page.next.is_none().then(|| keys::replication(id));
+        let record_key = page.next.is_none().then(|| keys::replication(id));
         let writes = page
             .records
             .into_iter()
             .map(|entry| entry.key)
-            .chain(own)
+            .chain(record_key)
             .map(|key| Write::Delete { key })
             .collect();
         self.objects.commits.commit(Change { writes, ..Change::default() }).await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::HeaderMap;
-use lightningstor_client::{Account, At, Meter, Pages, S3, S3Error, Trusted, copy, text};
+use lightningstor_client::{Account, Meter, ObjectRef, Pages, S3, S3Error, Trusted, copy, text};
 use photon_runtime::SealingKeys;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -35,7 +35,7 @@ impl Target {
         let secret_key = sealing.open(SEALING_PURPOSE, &self.sealed_secret_key)?.expose().to_owned();
         let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
         Ok(S3::new(Account { endpoint, region, access_key, secret_key, session_token: None }, &trusted)?
-            .advising("specify the CA with --ca FILE"))
+            .with_certificate_hint("specify the CA with --ca FILE"))
     }
 
     /// Checks that the bucket exists and accepts the key, with a listing that is almost certainly empty.
@@ -49,7 +49,7 @@ impl Target {
         if self.keeps_deleted {
             return Ok(());
         }
-        match client.delete(At::new(&self.bucket, &format!("{}{key}", self.prefix))).await {
+        match client.delete(ObjectRef::new(&self.bucket, &format!("{}{key}", self.prefix))).await {
             // The target cannot have an object whose name it rejects.
             Err(error)
                 if [
@@ -62,27 +62,29 @@ impl Target {
             {
                 Ok(())
             }
-            deleted => deleted,
+            result => result,
         }
     }
 
     /// Copies an object. If the target has the same data and headers, only the tags are updated.
     pub(super) async fn put(&self, client: &S3, key: &str, object: &LocalObject<'_>) -> Result<(), S3Error> {
-        let (key, listed) = (format!("{}{key}", self.prefix), &object.head.listed);
-        let at = At::new(&self.bucket, &key);
-        let is_there = match client.head(at).await {
+        let key = format!("{}{key}", self.prefix);
+        let summary = &object.head.summary;
+        let at = ObjectRef::new(&self.bucket, &key);
+        let is_up_to_date = match client.head(at).await {
             Ok((headers, _)) => {
-                text(&headers, "etag").is_some_and(|etag| listed.has_etag(etag))
-                    && copy::kept(&headers) == copy::kept(&object.headers())
+                text(&headers, "etag").is_some_and(|etag| summary.has_etag(etag))
+                    && copy::metadata_headers(&headers) == copy::metadata_headers(&object.headers())
             }
-            Err(error) if error.is_passing() => return Err(error),
+            Err(error) if error.is_retryable() => return Err(error),
             Err(_) => false,
         };
-        if is_there && client.set_tags(at, object.head.tags()).await.is_ok() {
+        if is_up_to_date && client.set_tags(at, object.head.tags()).await.is_ok() {
             return Ok(());
         }
-        let (extra, meter) = (HeaderMap::new(), Meter::new(drop));
-        match listed.parts {
+        let extra = HeaderMap::new();
+        let meter = Meter::new(drop);
+        match summary.parts {
             0 => copy::whole(object, client, at, &extra, &meter).await,
             _ => copy::by_parts(object, client, at, &extra, &meter).await.map(drop),
         }

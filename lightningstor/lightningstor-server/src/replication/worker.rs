@@ -21,13 +21,13 @@ use crate::{
     catalog::Bucket,
     clock,
     commits::Change,
-    metadata::{head::Head, keys, replacing},
+    metadata::{encode_replacement, head::Head, keys},
     objects::{Listing, Objects, Start},
 };
 
-const OBJECTS_AT_ONCE: usize = 8;
+const OBJECT_CONCURRENCY: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Between attempts while the target is unavailable.
+/// The retry delay while the target is unavailable.
 const BACKOFF: Duration = Duration::from_secs(3);
 /// A failed object waits as long as it has been queued, within these bounds.
 const RETRY_MS_MIN: u64 = 2_000;
@@ -46,13 +46,13 @@ pub(super) struct Worker {
 impl Worker {
     /// Runs until it is aborted, which is safe at any point.
     pub(super) async fn run(self) {
-        let mut logged = String::new();
+        let mut last_error = String::new();
         loop {
             let Err(error) = self.replicate().await;
             let error = describe(&error);
-            if error != logged {
+            if error != last_error {
                 tracing::warn!(bucket = self.bucket.name, error, "replication failed; retrying");
-                logged.clone_from(&error);
+                last_error.clone_from(&error);
             }
             // If this fails too, the lag still shows the problem.
             drop(self.update(Vec::new(), |record| record.error = Some(error)).await);
@@ -65,10 +65,11 @@ impl Worker {
         self.target.probe(&client).await?;
         self.update(Vec::new(), |record| record.error = None).await?;
         loop {
-            let (is_scanning, began) = (self.queue_existing().await?, Instant::now());
+            let is_scanning = self.queue_existing().await?;
+            let pass_start = Instant::now();
             if !self.pass(&client).await? && !is_scanning {
                 // A long queue of failed objects must not keep the metadata store busy.
-                sleep(POLL_INTERVAL + began.elapsed() * 4).await;
+                sleep(POLL_INTERVAL + pass_start.elapsed() * 4).await;
             }
         }
     }
@@ -79,7 +80,7 @@ impl Worker {
         else {
             return Ok(false);
         };
-        let listing = Listing { start: Start::Behind(after.clone()), limit: BATCH_MAX, ..Listing::default() };
+        let listing = Listing { start: Start::After(after.clone()), limit: BATCH_MAX, ..Listing::default() };
         let page = self.objects.list(&self.bucket, &listing).await?;
         let writes = page.objects.iter().map(|(key, _)| enqueue(self.id, key)).collect::<Result<_, _>>()?;
         let last = page.objects.last().map_or(after, |(key, _)| key.clone());
@@ -89,20 +90,22 @@ impl Worker {
 
     /// Tries each entry that is due once. Returns whether there were any.
     async fn pass(&self, client: &S3) -> Result<bool, ReplicationError> {
-        let began = clock::unix_ms();
+        let pass_start = clock::unix_ms();
         let mut scan = Scan { limit: BATCH_MAX, ..Scan::under(keys::replication_queue(self.id)) };
-        let (mut behind_since, mut has_worked) = (None::<u64>, false);
+        let mut behind_since = None::<u64>;
+        let mut has_worked = false;
         loop {
             // No page token: its revision could be compacted during a long transfer.
             let page = self.objects.store.page(&scan, None).await?;
-            let (mut due, mut oldest) = (Vec::new(), began);
-            for found in page.records {
-                let entry: Entry = found.decode()?;
+            let mut due = Vec::new();
+            let mut oldest = pass_start;
+            for queue_record in page.records {
+                let entry: Entry = queue_record.decode()?;
                 oldest = oldest.min(entry.unix_ms);
-                if entry.failure.as_ref().is_some_and(|failure| failure.retry_unix_ms > began) {
-                    behind_since = Some(behind_since.unwrap_or(began).min(entry.unix_ms));
+                if entry.failure.as_ref().is_some_and(|failure| failure.retry_unix_ms > pass_start) {
+                    behind_since = Some(behind_since.unwrap_or(pass_start).min(entry.unix_ms));
                 } else {
-                    due.push((found, entry));
+                    due.push((queue_record, entry));
                 }
             }
             if !due.is_empty() && !has_worked {
@@ -113,11 +116,12 @@ impl Worker {
                 .await?;
             }
             let mut attempts = stream::iter(due)
-                .map(|(found, entry)| self.attempt(client, found, entry))
-                .buffer_unordered(OBJECTS_AT_ONCE)
+                .map(|(queue_record, entry)| self.attempt(client, queue_record, entry))
+                .buffer_unordered(OBJECT_CONCURRENCY)
                 .boxed();
             while let Some(failed_since) = attempts.try_next().await? {
-                behind_since = Some(behind_since.unwrap_or(began).min(failed_since.unwrap_or(began)));
+                behind_since =
+                    Some(behind_since.unwrap_or(pass_start).min(failed_since.unwrap_or(pass_start)));
             }
             let Some(next) = page.next else { break };
             scan.from = next.start().to_vec().into();
@@ -131,24 +135,26 @@ impl Worker {
         Ok(has_worked)
     }
 
-    /// Replicates one key. If only this object fails, that is noted in its entry, and the entry's time is returned.
+    /// Replicates one key. If only this object fails, records the failure in its entry and returns the time
+    /// it was queued.
     async fn attempt(
         &self,
         client: &S3,
-        queued: Record,
+        queue_record: Record,
         mut entry: Entry,
     ) -> Result<Option<u64>, ReplicationError> {
         let _permit = self.transfers.acquire().await;
         let Objects { store, commits, .. } = &self.objects;
-        let key = &queued.key[keys::replication_queue(self.id).len()..];
+        let key = &queue_record.key[keys::replication_queue(self.id).len()..];
         let path = keys::object(self.bucket.record.id, key);
         let current = store.get(&path, Version::ABSENT).await?;
-        // The supervisor replaces a reconfigured worker only later. Read after the object, this keeps newer changes from the old target.
+        // The supervisor replaces a reconfigured worker only later. Read after the object, this keeps newer
+        // changes from the old target.
         if load(store, self.id).await?.is_none_or(|(_, record)| record.target != self.target) {
             return Err(ReplicationError::Reconfigured);
         }
         let (write, failed_since) = match Box::pin(self.transfer(client, key, current.as_ref())).await {
-            Ok(()) => (Write::Delete { key: queued.key.clone() }, None),
+            Ok(()) => (Write::Delete { key: queue_record.key.clone() }, None),
             Err(error) => {
                 if self.target.probe(client).await.is_err() {
                     return Err(error);
@@ -157,18 +163,19 @@ impl Worker {
                 let retry_unix_ms = now + now.saturating_sub(entry.unix_ms).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
                 entry.failure = Some(Failure { error: describe(&error), retry_unix_ms });
                 (
-                    Write::Put { key: queued.key.clone(), value: metadata_store::encode(&entry)? },
+                    Write::Put { key: queue_record.key.clone(), value: metadata_store::encode(&entry)? },
                     Some(entry.unix_ms),
                 )
             }
         };
-        let compares = vec![Compare { key: queued.key.clone(), version: queued.version }];
-        let is_settled = commits
+        let compares = vec![Compare { key: queue_record.key.clone(), version: queue_record.version }];
+        let is_committed = commits
             .try_commit(Change { compares, writes: vec![write], ..Change::default() })
             .await?
             .is_some();
-        // During a failover two workers can run. This one may have overwritten a newer state that the other has already dequeued.
-        if !is_settled && store.get(&path, Version::ABSENT).await? != current {
+        // During a failover two workers can run. This one may have overwritten a newer state that the other
+        // has already dequeued.
+        if !is_committed && store.get(&path, Version::ABSENT).await? != current {
             commits.commit(Change { writes: vec![enqueue(self.id, key)?], ..Change::default() }).await?;
         }
         Ok(failed_since)
@@ -181,8 +188,8 @@ impl Worker {
         current: Option<&Record>,
     ) -> Result<(), ReplicationError> {
         let Some(current) = current else { return Ok(self.target.delete(client, key).await?) };
-        let object =
-            LocalObject::new(&self.objects, Head::decode(&current.value).map_err(StoreError::from)?)?;
+        let head = Head::decode(&current.value).map_err(StoreError::from)?;
+        let object = LocalObject::new(&self.objects, head)?;
         Ok(self.target.put(client, key, &object).await?)
     }
 
@@ -192,12 +199,16 @@ impl Worker {
         mut writes: Vec<Write>,
         change: impl FnOnce(&mut ReplicationRecord),
     ) -> Result<(), ReplicationError> {
-        let (store, key) = (&self.objects.store, keys::replication(self.id));
-        let Some((version, before)) = load(store, self.id).await? else { return Ok(()) };
-        let mut record = before.clone();
+        let store = &self.objects.store;
+        let key = keys::replication(self.id);
+        let Some((version, previous)) = load(store, self.id).await? else { return Ok(()) };
+        let mut record = previous.clone();
         change(&mut record);
-        if record.target == self.target && record != before {
-            writes.push(Write::Put { key: key.clone(), value: replacing(store, &key, &record).await? });
+        if record.target == self.target && record != previous {
+            writes.push(Write::Put {
+                key: key.clone(),
+                value: encode_replacement(store, &key, &record).await?,
+            });
             self.objects
                 .commits
                 .try_commit(Change { compares: vec![Compare { key, version }], writes, ..Change::default() })
@@ -228,7 +239,7 @@ mod tests {
         let cluster = TestCluster::new(1, ErasureCode::Copies).await;
         let objects = cluster.objects();
         objects.create_bucket("shop", BUCKET, false).await.unwrap();
-        let bucket = async || objects.catalog.bucket_now(BUCKET).await.unwrap().unwrap();
+        let bucket = async || objects.catalog.fetch_bucket(BUCKET).await.unwrap().unwrap();
         // With `keeps_deleted`, a deletion is dequeued without contacting the target.
         let target = Target {
             endpoint: "http://target.invalid".to_owned(),

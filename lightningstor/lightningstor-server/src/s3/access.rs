@@ -1,9 +1,9 @@
-//! Authorization. Every request is checked before it runs, and again for each other object that it names. The codec can reach a bucket
-//! only through this module.
+//! Authorization. Every request is checked before it runs, and again for each other object that it names. The
+//! codec can reach a bucket only through this module.
 //!
-//! The access keys of a bucket's project may do everything that its policy does not deny. Everybody else, with or without a key, may
-//! do what the policy or an ACL allows. The policy itself can always be changed by the project's keys, so that nobody locks themselves out.
-//! A key that may only read changes nothing, and a scoped key stays in its scope, whatever a policy allows.
+//! Keys of the bucket's project may do anything that its policy does not deny. Other callers, signed or
+//! anonymous, may do what the policy or an ACL allows. The project's keys can always change the policy, which
+//! prevents a lockout. No policy lets a read-only key write or a scoped key leave its scope.
 
 mod actions;
 mod condition_keys;
@@ -20,9 +20,9 @@ use s3s::{
     path::S3Path,
 };
 
-use self::actions::Needed;
+use self::actions::Requirement;
 pub(super) use self::actions::has_grants;
-pub(super) use self::condition_keys::{Asked, SaidOfLock};
+pub(super) use self::condition_keys::{RequestInfo, RequestedLock};
 use crate::{
     acl::{self, Acl},
     budgets::RequestPermit,
@@ -37,30 +37,30 @@ use crate::{
     tags::Tags,
 };
 
-/// Decides. Clones know the same buckets.
+/// Authorizes S3 requests.
 #[derive(Debug, Clone)]
 pub(super) struct Access(pub(super) Objects);
 
-/// What somebody wants to do.
+/// An action on a bucket or object.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AccessRequest<'a> {
-    /// As policies call it.
+    /// The policy action, such as `s3:GetObject`.
     pub(super) action: &'static str,
     pub(super) key: Option<&'a str>,
     pub(super) version: Option<&'a str>,
 }
 
-/// The bucket that a request was let into, put into its extensions.
+/// A request extension that holds the bucket for which the request was authorized.
 #[derive(Debug, Clone)]
-struct Admitted(Bucket);
+struct AuthorizedBucket(Bucket);
 
-/// The bucket of a request that is carried out.
-pub(super) fn admitted<T>(request: &S3Request<T>) -> S3Result<Bucket> {
-    let bucket = request.extensions.get::<Admitted>().map(|Admitted(bucket)| bucket.clone());
+/// Returns the bucket for which a request was authorized.
+pub(super) fn authorized_bucket<T>(request: &S3Request<T>) -> S3Result<Bucket> {
+    let bucket = request.extensions.get::<AuthorizedBucket>().map(|AuthorizedBucket(bucket)| bucket.clone());
     bucket.ok_or_else(denied)
 }
 
-/// Whose key has signed a request, for what is of no bucket.
+/// Returns the project of the signing key, for operations without a bucket.
 pub(super) fn owner<T>(request: &S3Request<T>) -> S3Result<&Owner> {
     let identity = request.extensions.get::<Identity>();
     identity.and_then(Identity::owner).ok_or_else(denied)
@@ -71,11 +71,12 @@ pub(super) fn denied() -> S3Error {
 }
 
 impl Access {
-    /// Lets a request in, or refuses it, before any of it is carried out.
+    /// Authorizes a request before it runs.
     pub(super) async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result {
         let extensions = request.extensions_mut();
-        let (identity, origin) = (extensions.get::<Identity>().cloned(), extensions.get().copied());
-        let asked = Asked {
+        let identity = extensions.get::<Identity>().cloned();
+        let origin = extensions.get().copied();
+        let request_info = RequestInfo {
             identity: identity.unwrap_or_default(),
             origin,
             uri: request.uri(),
@@ -89,9 +90,9 @@ impl Access {
         if !matches!(operation, "PutObject" | "UploadPart") && length > Some(XML_BYTES_MAX) {
             return Err(S3Error::new(S3ErrorCode::MaxMessageLengthExceeded));
         }
-        let admitted = self.admit(&asked, operation, request.s3_path()).await?;
-        if let Some(bucket) = admitted {
-            request.extensions_mut().insert(Admitted(bucket));
+        let authorized = self.authorize_operation(&request_info, operation, request.s3_path()).await?;
+        if let Some(bucket) = authorized {
+            request.extensions_mut().insert(AuthorizedBucket(bucket));
         }
         Ok(())
     }
@@ -99,9 +100,9 @@ impl Access {
     /// Takes a request slot of the signer's project or, for an anonymous request, of the bucket's.
     pub(super) async fn take_slot(&self, extensions: &Extensions) -> S3Result<Option<RequestPermit>> {
         let signature = extensions.get::<Identity>().and_then(Identity::signature);
-        let project = match (signature, extensions.get::<Admitted>()) {
+        let project = match (signature, extensions.get::<AuthorizedBucket>()) {
             (Some(signature), _) if !signature.is_operator => &signature.owner.project,
-            (None, Some(Admitted(bucket))) => &bucket.record.project,
+            (None, Some(AuthorizedBucket(bucket))) => &bucket.record.project,
             _ => return Ok(None),
         };
         if project == SYSTEM_PROJECT {
@@ -111,20 +112,21 @@ impl Access {
         Ok(Some(permit.map_err(ObjectError::from)?))
     }
 
-    /// Lets somebody do something, or refuses it.
-    pub(super) async fn check_one(
+    /// Authorizes one action.
+    pub(super) async fn authorize_action(
         &self,
-        asked: &Asked<'_>,
+        request_info: &RequestInfo<'_>,
         bucket: &Bucket,
-        wanted: AccessRequest<'_>,
+        access: AccessRequest<'_>,
     ) -> S3Result {
-        scope::check_resource(asked, &bucket.name, wanted.key)?;
-        scope::check_action(asked, wanted.action)?;
-        if self.allows(asked, bucket, wanted).await? { Ok(()) } else { Err(denied()) }
+        scope::check_resource(request_info, &bucket.name, access.key)?;
+        scope::check_action(request_info, access.action)?;
+        if self.allows(request_info, bucket, access).await? { Ok(()) } else { Err(denied()) }
     }
 
-    /// Authorizes an operation again for the head that it uses. The object may have been replaced since its ACL admitted the request.
-    pub(super) async fn confirm<T>(
+    /// Authorizes an operation again for the head that it uses. The object may have been replaced since its
+    /// ACL was checked.
+    pub(super) async fn reauthorize<T>(
         &self,
         request: &S3Request<T>,
         bucket: &Bucket,
@@ -134,88 +136,104 @@ impl Access {
         if bucket.record.ownership.is_none() {
             return Ok(());
         }
-        let Needed::Actions(action) = actions::needed(operation, version.is_some()) else {
+        let Requirement::Actions(action) = actions::requirement(operation, version.is_some()) else {
             return Err(denied());
         };
-        let asked = Asked::of(request);
-        let decided =
-            Box::pin(self.decide(&asked, bucket, AccessRequest { action, key: Some(key), version })).await?;
+        let request_info = RequestInfo::from_request(request);
+        let decision =
+            Box::pin(self.decide(&request_info, bucket, AccessRequest { action, key: Some(key), version }))
+                .await?;
         let by_acl = || {
-            actions::object_permission(action)
-                .is_some_and(|permission| is_granted(&asked, bucket, head.details.acl.as_ref(), permission))
+            actions::object_permission(action).is_some_and(|permission| {
+                is_granted(&request_info, bucket, head.details.acl.as_ref(), permission)
+            })
         };
-        decided.unwrap_or_else(by_acl).then_some(()).ok_or_else(denied)
+        decision.unwrap_or_else(by_acl).then_some(()).ok_or_else(denied)
     }
 
-    /// The bucket of an object that is copied, if it may be read.
-    pub(super) async fn source(
+    /// Authorizes reading the source of a copy, and returns its bucket.
+    pub(super) async fn authorize_copy_source(
         &self,
-        asked: &Asked<'_>,
+        request_info: &RequestInfo<'_>,
         (bucket, key, version): (&str, &str, Option<&str>),
     ) -> S3Result<Bucket> {
-        scope::check_resource(asked, bucket, Some(key))?;
-        let bucket = self.find(asked, bucket).await?;
-        asked.expects("x-amz-source-expected-bucket-owner", &bucket.record.account)?;
+        scope::check_resource(request_info, bucket, Some(key))?;
+        let bucket = self.find_bucket(request_info, bucket).await?;
+        request_info.check_expected_owner("x-amz-source-expected-bucket-owner", &bucket.record.account)?;
         let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
-        self.check_one(asked, &bucket, AccessRequest { action, key: Some(key), version }).await?;
+        self.authorize_action(request_info, &bucket, AccessRequest { action, key: Some(key), version })
+            .await?;
         Ok(bucket)
     }
 
-    /// That there is no such object is told only to those who may list the bucket.
-    pub(super) async fn missing(&self, asked: &Asked<'_>, bucket: &Bucket, error: S3Error) -> S3Error {
+    /// Replaces `NoSuchKey` with `AccessDenied` unless the caller may list the bucket.
+    pub(super) async fn mask_missing_key(
+        &self,
+        request_info: &RequestInfo<'_>,
+        bucket: &Bucket,
+        error: S3Error,
+    ) -> S3Error {
         if error.code() != &S3ErrorCode::NoSuchKey {
             return error;
         }
-        let wanted = AccessRequest { action: "s3:ListBucket", key: None, version: None };
-        self.check_one(asked, bucket, wanted).await.err().unwrap_or(error)
+        let access = AccessRequest { action: "s3:ListBucket", key: None, version: None };
+        self.authorize_action(request_info, bucket, access).await.err().unwrap_or(error)
     }
 
-    async fn allows(&self, asked: &Asked<'_>, bucket: &Bucket, wanted: AccessRequest<'_>) -> S3Result<bool> {
-        if let Some(decided) = self.decide(asked, bucket, wanted).await? {
-            return Ok(decided);
+    async fn allows(
+        &self,
+        request_info: &RequestInfo<'_>,
+        bucket: &Bucket,
+        access: AccessRequest<'_>,
+    ) -> S3Result<bool> {
+        if let Some(decision) = self.decide(request_info, bucket, access).await? {
+            return Ok(decision);
         }
-        let on_bucket = |permission| is_granted(asked, bucket, bucket.record.acl.as_ref(), permission);
-        let on_object = wanted
+        let on_bucket = |permission| is_granted(request_info, bucket, bucket.record.acl.as_ref(), permission);
+        let on_object = access
             .key
-            .zip(actions::object_permission(wanted.action))
+            .zip(actions::object_permission(access.action))
             .filter(|_| bucket.record.ownership.is_some());
         let Some((key, permission)) = on_object else {
-            return Ok(actions::bucket_permission(wanted.action).is_some_and(on_bucket));
+            return Ok(actions::bucket_permission(access.action).is_some_and(on_bucket));
         };
-        Ok(match Box::pin(self.head(bucket, key, wanted.version)).await? {
-            Some(head) => is_granted(asked, bucket, head.details.acl.as_ref(), permission),
-            // Whoever may list the bucket may learn that the object does not exist.
+        Ok(match Box::pin(self.head(bucket, key, access.version)).await? {
+            Some(head) => is_granted(request_info, bucket, head.details.acl.as_ref(), permission),
+            // A caller that may list the bucket may learn that the object does not exist.
             None => on_bucket(acl::READ),
         })
     }
 
-    /// What the caller's project and the bucket policy decide. `None` leaves it to ACLs.
+    /// Decides by project ownership and the bucket policy. `None` defers to ACLs.
     async fn decide(
         &self,
-        asked: &Asked<'_>,
+        request_info: &RequestInfo<'_>,
         bucket: &Bucket,
-        wanted: AccessRequest<'_>,
+        access: AccessRequest<'_>,
     ) -> S3Result<Option<bool>> {
-        let is_own = asked.identity.project() == Some(&bucket.record.project);
-        let Some(policy) = bucket.policy.as_ref().filter(|_| !actions::is_on_policy(wanted.action)) else {
+        let is_own = request_info.identity.project() == Some(&bucket.record.project);
+        let Some(policy) = bucket.policy.as_ref().filter(|_| !actions::manages_policy(access.action)) else {
             return Ok(is_own.then_some(true));
         };
         if !is_own && bucket.record.public_access.restricts() && policy.is_public() {
             return Ok(Some(false));
         }
-        let tags = match wanted.key.filter(|_| policy.reads_tags() && actions::has_tags(wanted.action)) {
-            Some(key) => Box::pin(self.head(bucket, key, wanted.version))
+        let tags = match access
+            .key
+            .filter(|_| policy.reads_tags() && actions::supports_existing_tags(access.action))
+        {
+            Some(key) => Box::pin(self.head(bucket, key, access.version))
                 .await?
                 .map(|head| head.tags())
                 .unwrap_or_default(),
             None => Tags::new(),
         };
-        let context = asked.context(wanted, &bucket.record.account, &tags);
+        let context = request_info.context(access, &bucket.record.account, &tags);
         let decision = policy.decide(&Request {
-            principal: asked.identity.principal(),
-            action: wanted.action,
+            principal: request_info.identity.principal(),
+            action: access.action,
             bucket: &bucket.name,
-            key: wanted.key,
+            key: access.key,
             context: &context,
         });
         Ok(match decision {
@@ -226,24 +244,25 @@ impl Access {
     }
 
     async fn head(&self, bucket: &Bucket, key: &str, version: Option<&str>) -> S3Result<Option<Head>> {
-        match self.0.version(bucket, key, version.map(VersionId::requested)).await {
-            Err(error) if error.is_absence() => Ok(None),
+        match self.0.version(bucket, key, version.map(VersionId::from_request)).await {
+            Err(error) if error.is_not_found() => Ok(None),
             head => Ok(Some(head?)),
         }
     }
 
-    /// The store is not asked for callers whom nobody knows, unless the copy may not have what was changed since.
-    async fn find(&self, asked: &Asked<'_>, name: &str) -> S3Result<Bucket> {
-        let found = match asked.identity.project() {
+    /// Looks up a bucket. Anonymous requests use only the cache, unless it has stopped updating.
+    async fn find_bucket(&self, request_info: &RequestInfo<'_>, name: &str) -> S3Result<Bucket> {
+        let bucket = match request_info.identity.project() {
             Some(SYSTEM_PROJECT) => {
                 Box::pin(system::find_bucket(&self.0.catalog, name)).await.map_err(ObjectError::from)?
             }
-            None if self.0.catalog.knows_buckets() => self.0.catalog.known_bucket(name),
+            None if self.0.catalog.is_bucket_cache_current() => self.0.catalog.cached_bucket(name),
             _ => self.0.catalog.bucket(name).await.map_err(ObjectError::from)?,
         };
-        let bucket = found.ok_or_else(|| ObjectError::NoBucket(name.to_owned()))?;
-        // No policy or ACL opens a system bucket.
-        if bucket.record.project == SYSTEM_PROJECT && asked.identity.project() != Some(SYSTEM_PROJECT) {
+        let bucket = bucket.ok_or_else(|| ObjectError::NoBucket(name.to_owned()))?;
+        // No policy or ACL grants access to a system bucket.
+        if bucket.record.project == SYSTEM_PROJECT && request_info.identity.project() != Some(SYSTEM_PROJECT)
+        {
             return Err(denied());
         }
         if bucket.record.moving_from.is_some() {
@@ -253,10 +272,15 @@ impl Access {
         Ok(bucket)
     }
 
-    async fn admit(&self, asked: &Asked<'_>, operation: &str, path: &S3Path) -> S3Result<Option<Bucket>> {
-        if asked.identity.is_read_only() && !actions::reads(operation) {
-            let words = "Access Denied: this access key is read-only";
-            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, words));
+    async fn authorize_operation(
+        &self,
+        request_info: &RequestInfo<'_>,
+        operation: &str,
+        path: &S3Path,
+    ) -> S3Result<Option<Bucket>> {
+        if request_info.identity.is_read_only() && !actions::is_read_only(operation) {
+            let message = "Access Denied: this access key is read-only";
+            return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
         }
         let (name, key) = match path {
             S3Path::Root => (None, None),
@@ -264,58 +288,66 @@ impl Access {
             S3Path::Object { bucket, key } => (Some(bucket), Some(&**key)),
         };
         let Some(name) =
-            name.filter(|_| operation != "CreateBucket" || asked.identity.bucket_scope().is_some())
+            name.filter(|_| operation != "CreateBucket" || request_info.identity.bucket_scope().is_some())
         else {
-            return asked.identity.project().map(|_| None).ok_or_else(denied);
+            return request_info.identity.project().map(|_| None).ok_or_else(denied);
         };
-        scope::check_resource(asked, name, key)?;
+        scope::check_resource(request_info, name, key)?;
         if key.is_none() {
-            scope::check_bucket_operation(asked, operation)?;
+            scope::check_bucket_operation(request_info, operation)?;
         }
-        let bucket = self.find(asked, name).await?;
-        asked.expects("x-amz-expected-bucket-owner", &bucket.record.account)?;
-        let is_own = asked.identity.project() == Some(&bucket.record.project);
-        let version = asked.parameter("versionId");
-        match actions::needed(operation, version.is_some()) {
-            Needed::Actions(first) => {
+        let bucket = self.find_bucket(request_info, name).await?;
+        request_info.check_expected_owner("x-amz-expected-bucket-owner", &bucket.record.account)?;
+        let is_own = request_info.identity.project() == Some(&bucket.record.project);
+        let version = request_info.parameter("versionId");
+        match actions::requirement(operation, version.is_some()) {
+            Requirement::Actions(primary_action) => {
                 let version = version.as_deref();
-                for action in [first].into_iter().chain(actions::besides(first, asked.headers)) {
-                    self.check_one(asked, &bucket, AccessRequest { action, key, version }).await?;
+                for action in [primary_action]
+                    .into_iter()
+                    .chain(actions::implied_actions(primary_action, request_info.headers))
+                {
+                    self.authorize_action(request_info, &bucket, AccessRequest { action, key, version })
+                        .await?;
                 }
-                if first == "s3:PutObject" && bucket.record.ownership.is_some() && has_grants(asked.headers) {
-                    // The ACL of the object that is replaced has no say in this.
-                    let decided = Box::pin(self.decide(
-                        asked,
+                if primary_action == "s3:PutObject"
+                    && bucket.record.ownership.is_some()
+                    && has_grants(request_info.headers)
+                {
+                    // The ACL of the object being replaced does not apply.
+                    let decision = Box::pin(self.decide(
+                        request_info,
                         &bucket,
                         AccessRequest { action: "s3:PutObjectAcl", key, version },
                     ))
                     .await?;
-                    if !decided
-                        .unwrap_or_else(|| is_granted(asked, &bucket, bucket.record.acl.as_ref(), acl::WRITE))
-                    {
+                    if !decision.unwrap_or_else(|| {
+                        is_granted(request_info, &bucket, bucket.record.acl.as_ref(), acl::WRITE)
+                    }) {
                         return Err(denied());
                     }
                 }
             }
-            Needed::ForEach
+            Requirement::CheckedByHandler
                 if is_own
                     || bucket.policy.is_some()
-                    || is_granted(asked, &bucket, bucket.record.acl.as_ref(), acl::WRITE) => {}
-            Needed::Nothing if is_own => {}
-            Needed::ForEach | Needed::Nothing => return Err(denied()),
+                    || is_granted(request_info, &bucket, bucket.record.acl.as_ref(), acl::WRITE) => {}
+            Requirement::OwnerOnly if is_own => {}
+            Requirement::CheckedByHandler | Requirement::OwnerOnly => return Err(denied()),
         }
         Ok(Some(bucket))
     }
 }
 
 /// Whether an ACL gives the caller a permission, under the bucket's current settings.
-fn is_granted(asked: &Asked<'_>, bucket: &Bucket, acl: Option<&Acl>, permission: &str) -> bool {
+fn is_granted(request_info: &RequestInfo<'_>, bucket: &Bucket, acl: Option<&Acl>, permission: &str) -> bool {
     let ignores_public = bucket.record.public_access.ignores_acls();
     bucket.record.ownership.is_some()
-        && acl.is_some_and(|acl| acl.allows(asked.identity.owner(), permission, ignores_public))
+        && acl.is_some_and(|acl| acl.allows(request_info.identity.owner(), permission, ignores_public))
 }
 
-/// The codec asks for access only where it could check signatures itself. There are none left when it gets a request.
+/// A stub authenticator. The codec runs access checks only if it has one, but signatures are stripped before
+/// it sees a request.
 #[derive(Debug)]
 pub(super) struct NoSignatures;
 

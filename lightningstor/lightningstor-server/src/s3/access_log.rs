@@ -1,4 +1,4 @@
-//! The access log: one line of the process's log for each request. It never has the query, which can hold a signature.
+//! The access log: one log line per request. The query is never logged, because it can hold a signature.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use photon_runtime::Origin;
 use super::{Identity, REQUEST_ID};
 use crate::config::AccessLog;
 
-/// What a request turned out to be.
+/// The details that are known once a request has been authenticated and routed.
 #[derive(Debug)]
 pub(super) struct Resolved {
     pub(super) operation: String,
     pub(super) identity: Identity,
     pub(super) is_on_bucket: bool,
-    /// Path-style, also for a form or a virtual-hosted request.
+    /// The path-style URI, even for a form or a virtual-hosted request.
     pub(super) uri: Uri,
 }
 
@@ -35,9 +35,9 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn begin<B>(level: AccessLog, request: &Request<B>) -> Option<Self> {
-        let is_wanted = level == AccessLog::All || (level != AccessLog::Off && !request.method().is_safe());
+        let should_log = level == AccessLog::All || (level != AccessLog::Off && !request.method().is_safe());
         let headers = request.headers();
-        is_wanted.then(|| Self {
+        should_log.then(|| Self {
             level,
             method: request.method().clone(),
             uri: request.uri().clone(),
@@ -48,7 +48,7 @@ impl Entry {
         })
     }
 
-    pub(super) fn write<B>(self, resolved: Option<&Resolved>, response: &Response<B>, took: Duration) {
+    pub(super) fn write<B>(self, resolved: Option<&Resolved>, response: &Response<B>, elapsed: Duration) {
         let is_on_bucket =
             resolved.is_some_and(|resolved| resolved.is_on_bucket) && self.method != Method::POST;
         if self.level == AccessLog::Buckets && !(is_on_bucket && response.status().is_success()) {
@@ -67,7 +67,7 @@ impl Entry {
             status = response.status().as_u16(),
             request_bytes = self.request_bytes,
             response_bytes = length(response.headers()).filter(|_| self.method != Method::HEAD),
-            duration_ms = u64::try_from(took.as_millis()).ok(),
+            duration_ms = u64::try_from(elapsed.as_millis()).ok(),
             user_agent = text(self.user_agent.as_ref()),
             "S3 request"
         );

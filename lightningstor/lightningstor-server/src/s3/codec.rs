@@ -1,8 +1,7 @@
-//! S3's operations in the words of the codec, each carried out by [`Objects`]. No rule stands here that another protocol would
-//! need as well.
+//! Implements the `s3s` operations on top of [`Objects`]. Protocol-independent rules do not belong here.
 //!
-//! Every operation is a function of the module for its kind. It gets a request that [`Access`] has let in, and finds the bucket by
-//! [`admitted`].
+//! Each operation is a function in a submodule. It receives a request that [`Access`] has authorized, and
+//! gets its bucket from [`authorized_bucket`].
 
 mod acls;
 mod buckets;
@@ -37,22 +36,22 @@ use s3s::{
 pub(super) use self::{
     documents::Document,
     headers::is_stored_header,
-    request_body::{Sent, readable},
+    request_body::{RequestDocument, normalize_document},
 };
 use self::{
-    subresources::{refuse_other_list, refuse_parameters, refuse_subresource},
-    unset::{nothing, unset},
+    subresources::{refuse_misrouted_list, refuse_parameters, refuse_subresource},
+    unset::{not_configured, unset},
 };
 use super::{
-    access::{Access, admitted},
+    access::{Access, authorized_bucket},
     payload::Outcome,
 };
 use crate::objects::{Condition, Objects};
 
-/// Keys, parts or uploads of a page.
+/// The maximum number of keys, parts or uploads per page.
 const PAGE_MAX: i32 = 1_000;
 
-/// What answers the codec.
+/// The implementation of `s3s::S3`.
 #[derive(Debug)]
 pub(super) struct Codec {
     objects: Objects,
@@ -60,8 +59,7 @@ pub(super) struct Codec {
     region: String,
 }
 
-/// What an operation answers.
-type Answer<T> = S3Result<S3Response<T>>;
+type OperationResult<T> = S3Result<S3Response<T>>;
 
 impl Codec {
     pub(super) fn new(objects: Objects, access: Access, region: String) -> Self {
@@ -69,33 +67,33 @@ impl Codec {
     }
 }
 
-/// What is known of a request's payload.
+/// The verification state of a request's payload.
 fn outcome<T>(request: &S3Request<T>) -> Outcome {
     request.extensions.get().cloned().unwrap_or_default()
 }
 
-/// What AWS says of most values that nothing can have.
-fn invalid(words: &'static str) -> S3Error {
-    S3Error::with_message(S3ErrorCode::InvalidArgument, words)
+/// An `InvalidArgument` error, which AWS returns for most invalid values.
+fn invalid(message: &'static str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidArgument, message)
 }
 
-/// Refuses what this server does not do yet, instead of passing it over.
+/// Rejects a request that uses an unimplemented feature, instead of ignoring the feature.
 fn unsupported_feature(features: &[(&str, bool)]) -> S3Result {
-    match features.iter().find(|(_, is_wanted)| *is_wanted) {
+    match features.iter().find(|(_, is_requested)| *is_requested) {
         None => Ok(()),
         Some((name, _)) => {
-            let words = format!("{name} is not implemented");
-            Err(S3Error::with_message(S3ErrorCode::NotImplemented, words))
+            let message = format!("{name} is not implemented");
+            Err(S3Error::with_message(S3ErrorCode::NotImplemented, message))
         }
     }
 }
 
-/// How much of a list a client wants at a time.
-fn page_size(field: &str, wanted: Option<i32>) -> S3Result<usize> {
-    let wanted = wanted.unwrap_or(PAGE_MAX).min(PAGE_MAX);
-    usize::try_from(wanted).map_err(|_negative| {
-        let words = format!("{field}: {wanted}, expected 0 to {}", i32::MAX);
-        S3Error::with_message(S3ErrorCode::InvalidArgument, words)
+/// Validates a requested page size and caps it at `PAGE_MAX`.
+fn page_size(field: &str, requested: Option<i32>) -> S3Result<usize> {
+    let requested = requested.unwrap_or(PAGE_MAX).min(PAGE_MAX);
+    usize::try_from(requested).map_err(|_negative| {
+        let message = format!("{field}: {requested}, expected 0 to {}", i32::MAX);
+        S3Error::with_message(S3ErrorCode::InvalidArgument, message)
     })
 }
 
@@ -107,21 +105,22 @@ fn condition(if_match: Option<&ETagCondition>, if_none_match: Option<&ETagCondit
         (None, Some(ETagCondition::Any)) => Condition::Absent,
         (None, Some(ETagCondition::ETag(etag))) => Condition::NotEtag(etag.value().to_owned()),
         (Some(_), Some(_)) => {
-            let words = "If-Match and If-None-Match cannot be combined";
-            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, words));
+            let message = "If-Match and If-None-Match cannot be combined";
+            return Err(S3Error::with_message(S3ErrorCode::NotImplemented, message));
         }
     })
 }
 
-/// Writes methods of the codec's trait, as `async_trait` would. Each hands its request to the function of its name in a module.
+/// Generates trait methods as `async_trait` would. Each delegates to the function of the same name in a
+/// submodule.
 macro_rules! operations {
     ($($module:ident { $($method:ident($input:ident) -> $output:ident;)+ })+) => {
-        $($(fn $method<'own, 'async_trait>(
-            &'own self,
+        $($(fn $method<'owner_identity, 'async_trait>(
+            &'owner_identity self,
             request: S3Request<s3s::dto::$input>,
-        ) -> BoxFuture<'async_trait, Answer<s3s::dto::$output>>
+        ) -> BoxFuture<'async_trait, OperationResult<s3s::dto::$output>>
         where
-            'own: 'async_trait,
+            'owner_identity: 'async_trait,
             Self: 'async_trait,
         {
             Box::pin($module::$method(self, request))
@@ -239,10 +238,10 @@ impl S3 for Codec {
         get_bucket_notification_configuration(GetBucketNotificationConfigurationInput)
             -> GetBucketNotificationConfigurationOutput: Ok(Default::default());
         get_bucket_replication(GetBucketReplicationInput) -> GetBucketReplicationOutput:
-            nothing(S3ErrorCode::ReplicationConfigurationNotFoundError);
+            not_configured(S3ErrorCode::ReplicationConfigurationNotFoundError);
         get_bucket_request_payment(GetBucketRequestPaymentInput) -> GetBucketRequestPaymentOutput:
             Ok(GetBucketRequestPaymentOutput { payer: Some(Payer::from_static(Payer::BUCKET_OWNER)) });
         get_bucket_website(GetBucketWebsiteInput) -> GetBucketWebsiteOutput:
-            nothing(S3ErrorCode::NoSuchWebsiteConfiguration);
+            not_configured(S3ErrorCode::NoSuchWebsiteConfiguration);
     }
 }

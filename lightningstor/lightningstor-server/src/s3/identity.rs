@@ -8,24 +8,23 @@ use time::OffsetDateTime;
 
 use crate::metadata::records::{KeyScope, Owner};
 
-/// Who sends a request: the owner of an access key, or nobody that is known. Clones are of the same one.
+/// The sender of a request: the owner of an access key, or anonymous. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity(Option<Arc<Signature>>);
 
-/// What is known from a valid signature.
+/// The properties of a verified signature and its access key.
 #[derive(Debug)]
 pub(crate) struct Signature {
-    /// Whose access key it is.
+    /// The owner of the access key.
     pub(crate) owner: Arc<Owner>,
-    /// Whether it may change nothing.
     pub(crate) is_read_only: bool,
-    /// It belongs to an operator's session.
+    /// Whether the key belongs to an operator's session.
     pub(crate) is_operator: bool,
     pub(crate) scope: Option<Arc<KeyScope>>,
     pub(crate) access_key: String,
     pub(crate) auth_type: AuthType,
-    pub(crate) at: OffsetDateTime,
-    /// How the payload is protected, as S3 calls it: a hash, or `UNSIGNED-PAYLOAD`.
+    pub(crate) signed_at: OffsetDateTime,
+    /// The payload's `x-amz-content-sha256` value, such as a hash or `UNSIGNED-PAYLOAD`.
     pub(crate) payload: String,
 }
 
@@ -36,15 +35,15 @@ impl From<Signature> for Identity {
 }
 
 impl Identity {
-    /// Somebody who has an access key of this project.
+    /// An identity with a read-write access key of `project`.
     #[cfg(test)]
-    pub(crate) fn of_project(project: &str) -> Self {
-        Self::of_key(project, false)
+    pub(crate) fn for_project(project: &str) -> Self {
+        Self::with_key(project, false)
     }
 
-    /// The same with a key that may only read, if it is one.
+    /// An identity with an access key of `project`, optionally read-only.
     #[cfg(test)]
-    pub(crate) fn of_key(project: &str, is_read_only: bool) -> Self {
+    pub(crate) fn with_key(project: &str, is_read_only: bool) -> Self {
         let signature = Signature {
             owner: Arc::new(project.into()),
             is_read_only,
@@ -52,7 +51,7 @@ impl Identity {
             scope: None,
             access_key: "PK1".to_owned(),
             auth_type: AuthType::Header,
-            at: OffsetDateTime::now_utc(),
+            signed_at: OffsetDateTime::now_utc(),
             payload: "UNSIGNED-PAYLOAD".to_owned(),
         };
         signature.into()
@@ -62,7 +61,7 @@ impl Identity {
         self.0.as_deref()
     }
 
-    /// Whether the access key may change nothing.
+    /// Whether the access key is read-only.
     pub(crate) fn is_read_only(&self) -> bool {
         self.signature().is_some_and(|signature| signature.is_read_only)
     }
@@ -73,17 +72,17 @@ impl Identity {
         Some((scope.bucket.as_deref()?, &scope.prefix))
     }
 
-    /// Whose access key has signed the request.
+    /// The owner of the access key that signed the request.
     pub(crate) fn owner(&self) -> Option<&Owner> {
         Some(&self.signature()?.owner)
     }
 
-    /// The same, by the project's id.
+    /// The ID of the project that owns the access key.
     pub(crate) fn project(&self) -> Option<&str> {
         Some(&self.owner()?.project)
     }
 
-    /// As policies name them.
+    /// The principal for policy evaluation.
     pub(crate) fn principal(&self) -> Principal<'_> {
         match self.signature() {
             Some(Signature { owner, access_key, .. }) => {

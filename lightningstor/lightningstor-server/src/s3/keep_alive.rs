@@ -1,7 +1,8 @@
 //! Decides whether an HTTP/1 connection can be reused.
 //!
-//! The server closes a connection whose request body was not read to its end. So a small rest is drained. Otherwise the response
-//! announces the close, or the client would send its next request into the closing connection.
+//! The server closes a connection whose request body was not fully read, so a small remainder is drained.
+//! Otherwise the response announces the close, or the client would send its next request on the closing
+//! connection.
 
 use std::{
     future::poll_fn,
@@ -20,12 +21,12 @@ use tonic::{Status, body::Body};
 const DRAIN_BYTES_MAX: u64 = 256 << 10;
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The state of a request that decides about its connection.
+/// The request state that determines whether the connection can be reused.
 #[derive(Debug, Default)]
 pub(super) struct KeepAlive {
     expects_continue: bool,
-    /// Receives the unread rest of the body. `None` without a body.
-    rest: Option<oneshot::Receiver<Body>>,
+    /// Receives the unread remainder of the body. `None` if the request has no body.
+    remainder: Option<oneshot::Receiver<Body>>,
 }
 
 impl KeepAlive {
@@ -33,21 +34,23 @@ impl KeepAlive {
         if request.version() > Version::HTTP_11 {
             return Self::default();
         }
-        let rest = (!request.body().is_end_stream()).then(|| {
-            let ((owner, rest), body) = (oneshot::channel(), mem::take(request.body_mut()));
+        let remainder = (!request.body().is_end_stream()).then(|| {
+            let (owner, remainder) = oneshot::channel();
+            let body = mem::take(request.body_mut());
             *request.body_mut() = Body::new(TrackedBody { body, owner: Some(owner) });
-            rest
+            remainder
         });
-        Self { expects_continue: request.headers().contains_key(EXPECT), rest }
+        Self { expects_continue: request.headers().contains_key(EXPECT), remainder }
     }
 
     pub(super) async fn must_close(self, status: StatusCode) -> bool {
-        // If botocore expects `100 Continue` and gets a final status, it reuses that status for the connection's next response.
-        if self.expects_continue && (self.rest.is_none() || !status.is_success()) {
+        // If botocore expects `100 Continue` and gets a final status, it reuses that status for the
+        // connection's next response.
+        if self.expects_continue && (self.remainder.is_none() || !status.is_success()) {
             return true;
         }
-        let Some(mut rest) = self.rest else { return false };
-        let Ok(body) = rest.try_recv() else { return true };
+        let Some(mut remainder) = self.remainder else { return false };
+        let Ok(body) = remainder.try_recv() else { return true };
         !body.is_end_stream() && !Box::pin(timeout(DRAIN_TIMEOUT, drain(body))).await.unwrap_or(false)
     }
 }
@@ -65,7 +68,7 @@ async fn drain(mut body: Body) -> bool {
     false
 }
 
-/// A body that returns its unread rest when it is dropped, unless it has failed.
+/// A body that sends its unread remainder to `owner` when dropped, unless reading it failed.
 struct TrackedBody {
     body: Body,
     owner: Option<oneshot::Sender<Body>>,

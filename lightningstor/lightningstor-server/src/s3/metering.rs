@@ -1,4 +1,4 @@
-//! Counts requests while they pass: what they turn out to ask for, how long they wait for an answer, and how much data they move.
+//! Records request metrics: operation, latency and bytes transferred.
 
 use std::{
     convert::Infallible,
@@ -32,23 +32,23 @@ use super::{
 use crate::{
     budgets::RequestPermit,
     config::{AccessLog, S3Config},
-    metrics::Requests,
+    metrics::RequestMetrics,
 };
 
-/// What a request is called that was refused before anybody knew what it asks for.
+/// The operation label for requests that were rejected before routing.
 const UNKNOWN: &str = "unknown";
 
-/// S3, and who counts its requests. Clones are of the same.
+/// The S3 service, wrapped with metrics and access logging. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Metered {
     s3: S3,
-    requests: Requests,
+    requests: RequestMetrics,
     proxies: Arc<TrustedProxies>,
     access_log: AccessLog,
     health: Health,
 }
 
-/// The operation that a request turns out to be. It travels in the request's extensions.
+/// The request's operation, filled in after routing. Carried in the request's extensions.
 #[derive(Debug, Clone, Default)]
 struct Operation(Arc<OperationState>);
 
@@ -58,37 +58,40 @@ struct OperationState {
     permit: OnceLock<RequestPermit>,
 }
 
-/// Notes the operation before the request is authorized.
+/// An access check that records the operation, authorizes the request and then takes a request slot.
 #[derive(Debug)]
-pub(super) struct Named(pub(super) Access);
+pub(super) struct MeteredAccess(pub(super) Access);
 
 /// A body whose bytes are counted.
 #[derive(Debug)]
-pub(crate) struct Passing<B> {
+pub(crate) struct CountingBody<B> {
     body: B,
     bytes: Counter,
-    /// Held until the body was sent.
-    _under_way: Option<UnderWay>,
+    /// Held until the body has been sent.
+    _in_flight: Option<InFlightGuard>,
 }
 
-/// A request that is under way until this is dropped.
+/// Counts a request as in flight until dropped.
 #[derive(Debug)]
-struct UnderWay {
+struct InFlightGuard {
     gauge: Gauge,
     /// Holds the request slot.
     operation: Operation,
 }
 
 impl Metered {
-    pub(crate) fn new(s3: S3, requests: Requests, config: &S3Config, health: Health) -> Self {
+    pub(crate) fn new(s3: S3, requests: RequestMetrics, config: &S3Config, health: Health) -> Self {
         let proxies = Arc::new(TrustedProxies::new(&config.trusted_proxies));
         Self { s3, requests, proxies, access_log: config.access_log, health }
     }
 
     /// The response to a load balancer's health check, which is neither counted nor logged.
-    fn health_check(&self) -> Response<Passing<s3s::Body>> {
-        let mut response =
-            Response::new(Passing { body: s3s::Body::empty(), bytes: Counter::default(), _under_way: None });
+    fn health_check(&self) -> Response<CountingBody<s3s::Body>> {
+        let mut response = Response::new(CountingBody {
+            body: s3s::Body::empty(),
+            bytes: Counter::default(),
+            _in_flight: None,
+        });
         if !self.health.readiness().is_ready() {
             *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         }
@@ -96,21 +99,21 @@ impl Metered {
     }
 }
 
-impl UnderWay {
+impl InFlightGuard {
     fn begin(gauge: &Gauge) -> Self {
         gauge.inc();
         Self { gauge: gauge.clone(), operation: Operation::default() }
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.gauge.dec();
     }
 }
 
 impl Service<Request<Body>> for Metered {
-    type Response = Response<Passing<s3s::Body>>;
+    type Response = Response<CountingBody<s3s::Body>>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
@@ -127,28 +130,30 @@ impl Service<Request<Body>> for Metered {
             *origin = client;
         }
         let entry = Entry::begin(self.access_log, &request);
-        let (began, requests) = (Instant::now(), self.requests.clone());
-        let under_way = UnderWay::begin(&requests.under_way);
-        let operation = under_way.operation.clone();
+        let start = Instant::now();
+        let requests = self.requests.clone();
+        let in_flight = InFlightGuard::begin(&requests.in_flight);
+        let operation = in_flight.operation.clone();
         let received = requests.received_bytes.clone();
-        let mut request = request.map(|body| Body::new(Passing { body, bytes: received, _under_way: None }));
+        let mut request =
+            request.map(|body| Body::new(CountingBody { body, bytes: received, _in_flight: None }));
         request.extensions_mut().insert(operation.clone());
         let s3 = self.s3.clone();
         Box::pin(async move {
-            let response = s3.answer(request).await;
+            let response = s3.handle(request).await;
             let name = operation.0.resolved.get().map_or(UNKNOWN, |resolved| &resolved.operation);
             if let Some(entry) = entry {
-                entry.write(operation.0.resolved.get(), &response, began.elapsed());
+                entry.write(operation.0.resolved.get(), &response, start.elapsed());
             }
-            requests.answered(name, response.status(), began.elapsed());
+            requests.record_response(name, response.status(), start.elapsed());
             let bytes = requests.sent_bytes.clone();
-            Ok(response.map(|body| Passing { body, bytes, _under_way: Some(under_way) }))
+            Ok(response.map(|body| CountingBody { body, bytes, _in_flight: Some(in_flight) }))
         })
     }
 }
 
 #[async_trait]
-impl S3Access for Named {
+impl S3Access for MeteredAccess {
     async fn check(&self, request: &mut S3AccessContext<'_>) -> S3Result {
         let resolved = Resolved {
             operation: request.s3_op().name().to_owned(),
@@ -157,7 +162,7 @@ impl S3Access for Named {
             uri: request.uri().clone(),
         };
         if let Some(operation) = request.extensions_mut().get::<Operation>() {
-            // A request is one operation, and asked about once.
+            // Each request is checked once, so the cell is still empty.
             drop(operation.0.resolved.set(resolved));
         }
         self.0.check(request).await?;
@@ -171,7 +176,7 @@ impl S3Access for Named {
     }
 }
 
-impl<B: HttpBody<Data = Bytes> + Unpin> HttpBody for Passing<B> {
+impl<B: HttpBody<Data = Bytes> + Unpin> HttpBody for CountingBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 

@@ -5,20 +5,20 @@ use s3s::{
     path::{check_bucket_name, check_key},
 };
 
-use super::normalize::decoded;
+use super::normalize::decode_path;
 
 /// Checks the names in the path of a request: `/bucket/key`.
 pub(super) fn check(path: &str) -> Result<(), S3Error> {
-    let path = decoded(path.strip_prefix('/').unwrap_or(path))?;
+    let path = decode_path(path.strip_prefix('/').unwrap_or(path))?;
     let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
     if !(path.is_empty() || check_bucket_name(bucket)) {
         let rule = "use 3 to 63 lower-case letters, digits, dots and hyphens, with a letter or digit at each end; no adjacent dots, no xn-- prefix, and no IP address";
-        let words = format!("{bucket:?} is not a valid bucket name: {rule}");
-        return Err(S3Error::with_message(S3ErrorCode::InvalidBucketName, words));
+        let message = format!("{bucket:?} is not a valid bucket name: {rule}");
+        return Err(S3Error::with_message(S3ErrorCode::InvalidBucketName, message));
     }
     if !check_key(key) {
-        let words = format!("the key has {} bytes; the maximum is 1024", key.len());
-        return Err(S3Error::with_message(S3ErrorCode::KeyTooLongError, words));
+        let message = format!("the key has {} bytes; the maximum is 1024", key.len());
+        return Err(S3Error::with_message(S3ErrorCode::KeyTooLongError, message));
     }
     Ok(())
 }
@@ -28,10 +28,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_codec_would_refuse_is_refused_with_a_reason() {
+    fn invalid_names_are_rejected_with_a_reason() {
         let long = format!("/abc/{}", "%C3%A4".repeat(512));
-        for fine in ["/", "", "/abc", "/abc/", "/a.b-c/K//%20", &long] {
-            check(fine).unwrap();
+        for valid in ["/", "", "/abc", "/abc/", "/a.b-c/K//%20", &long] {
+            check(valid).unwrap();
         }
         for (path, code, reason) in [
             ("/rc", S3ErrorCode::InvalidBucketName, "\"rc\" is not a valid bucket name"),

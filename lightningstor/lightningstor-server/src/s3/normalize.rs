@@ -1,4 +1,5 @@
-//! Takes away what belongs to a request's signature and transport, and gives what is left one meaning.
+//! Strips the signature and transport details from a request, and resolves or rejects ambiguities in the
+//! rest.
 
 use std::collections::HashSet;
 
@@ -13,8 +14,8 @@ use lightningstor_sigv4::{Algorithm, decode_value};
 use s3s::{S3Error, S3ErrorCode, dto::Range};
 use time::{OffsetDateTime, format_description::well_known::Rfc2822};
 
-/// Headers that are read here and nowhere else.
-static HEADERS: [HeaderName; 7] = [
+/// Signature and transport headers, which later stages do not use.
+static STRIPPED_HEADERS: [HeaderName; 7] = [
     AUTHORIZATION,
     HeaderName::from_static("x-amz-content-sha256"),
     HeaderName::from_static("x-amz-date"),
@@ -23,14 +24,14 @@ static HEADERS: [HeaderName; 7] = [
     HeaderName::from_static("x-amz-trailer"),
     HeaderName::from_static("x-amz-sdk-checksum-algorithm"),
 ];
-static DATES: [HeaderName; 4] = [
+static DATE_CONDITIONS: [HeaderName; 4] = [
     IF_MODIFIED_SINCE,
     IF_UNMODIFIED_SINCE,
     HeaderName::from_static("x-amz-copy-source-if-modified-since"),
     HeaderName::from_static("x-amz-copy-source-if-unmodified-since"),
 ];
-/// Parameters of a link that are its signature.
-const PARAMETERS: [&str; 8] = [
+/// The query parameters that make up a presigned URL's signature.
+const SIGNATURE_PARAMETERS: [&str; 8] = [
     "x-amz-algorithm",
     "x-amz-credential",
     "x-amz-date",
@@ -41,30 +42,30 @@ const PARAMETERS: [&str; 8] = [
     "x-amz-sdk-checksum-algorithm",
 ];
 
-/// Strips a request. `bytes` is the length of a payload that comes in frames.
+/// Normalizes a request. `bytes` is the decoded length of an `aws-chunked` payload.
 pub(super) fn strip(request: &mut Parts, bytes: Option<u64>) -> Result<(), S3Error> {
-    let (uri, from_link) = without_signature(&request.uri)?;
+    let (uri, query_headers) = without_signature(&request.uri)?;
     request.uri = uri;
     let headers = &mut request.headers;
-    for (name, value) in from_link {
-        // A link may say in its query what others say in headers; both at once could contradict each other.
+    for (name, value) in query_headers {
+        // A presigned URL may carry headers in its query. Sending both forms is ambiguous.
         if headers.insert(&name, value).is_some() {
-            return Err(refused(format!("{name} is in the query and in a header")));
+            return Err(invalid_request(format!("{name} is in the query and in a header")));
         }
     }
-    HEADERS.iter().for_each(|name| drop(headers.remove(name)));
-    // As with AWS, who asks for several parts, or for none that can be understood, gets all of the object.
+    STRIPPED_HEADERS.iter().for_each(|name| drop(headers.remove(name)));
+    // As in AWS, a multi-range or malformed `Range` is ignored and the whole object is returned.
     let is_range = |range: &HeaderValue| range.to_str().is_ok_and(|range| Range::parse(range).is_ok());
     if headers.get(RANGE).is_some_and(|range| !is_range(range)) {
         headers.remove(RANGE);
     }
-    // A condition on a date that cannot be read is none (RFC 9110 §13.1.3 and §13.1.4).
-    for name in &DATES {
+    // A precondition with an invalid date is ignored (RFC 9110 §13.1.3 and §13.1.4).
+    for name in &DATE_CONDITIONS {
         if let Some(date) = headers.remove(name).as_ref().and_then(http_date) {
             headers.insert(name, date);
         }
     }
-    // An unreadable condition on a deletion stays, and is rejected.
+    // An invalid precondition on a delete is left in place, so that it is rejected later.
     if request.method == Method::DELETE {
         for name in ["x-amz-if-match-last-modified-time", "x-amz-if-match-initiated-time"] {
             if let Some(date) = headers.get(name).and_then(http_date) {
@@ -74,79 +75,85 @@ pub(super) fn strip(request: &mut Parts, bytes: Option<u64>) -> Result<(), S3Err
     }
     if let Some(bytes) = bytes {
         headers.insert(CONTENT_LENGTH, HeaderValue::from(bytes));
-        without_chunks(headers);
+        strip_aws_chunked(headers);
     }
     Ok(())
 }
 
-/// `aws-chunked` is how the data came, not what it is.
-fn without_chunks(headers: &mut HeaderMap) {
+/// Removes `aws-chunked` from `Content-Encoding`, because it describes the transport and not the object.
+fn strip_aws_chunked(headers: &mut HeaderMap) {
     let encodings = headers.get_all(CONTENT_ENCODING).iter().filter_map(|value| value.to_str().ok());
     let encodings: Vec<_> = encodings.flat_map(|value| value.split(',')).map(str::trim).collect();
-    let kept: Vec<_> =
+    let retained: Vec<_> =
         encodings.into_iter().filter(|name| !name.eq_ignore_ascii_case("aws-chunked")).collect();
-    let kept = kept.join(",");
+    let retained = retained.join(",");
     headers.remove(CONTENT_ENCODING);
-    if let Some(kept) = HeaderValue::from_str(&kept).ok().filter(|kept| !kept.is_empty()) {
-        headers.insert(CONTENT_ENCODING, kept);
+    if let Some(retained) = HeaderValue::from_str(&retained).ok().filter(|retained| !retained.is_empty()) {
+        headers.insert(CONTENT_ENCODING, retained);
     }
 }
 
-type FromLink = Vec<(HeaderName, HeaderValue)>;
+type QueryHeaders = Vec<(HeaderName, HeaderValue)>;
 
-/// The address without the parameters that sign it, and those that are headers.
-fn without_signature(uri: &Uri) -> Result<(Uri, FromLink), S3Error> {
+/// Removes the signature parameters from the URI, and extracts the other `x-amz-*` parameters as headers.
+fn without_signature(uri: &Uri) -> Result<(Uri, QueryHeaders), S3Error> {
     let Some(query) = uri.query() else { return Ok((uri.clone(), Vec::new())) };
-    let (mut kept, mut headers, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+    let mut retained = Vec::new();
+    let mut headers = Vec::new();
+    let mut seen = HashSet::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let text = |text: &str| decode_value(text).ok_or_else(|| S3Error::new(S3ErrorCode::InvalidURI));
-        let (name, value) = (text(name)?, text(value)?);
+        let name = text(name)?;
+        let value = text(value)?;
         let lower = name.to_ascii_lowercase();
         if !seen.insert(name) {
-            return Err(refused(format!("duplicate parameter {lower}")));
+            return Err(invalid_request(format!("duplicate parameter {lower}")));
         }
-        // A link may be made before its data: clients put the checksum of nothing into it, which AWS passes over as well.
-        if PARAMETERS.contains(&lower.as_str()) || Algorithm::of_header(&lower).is_some() {
+        // A URL may be presigned before its data exists, and clients then include the checksum of an empty
+        // body. AWS ignores it too.
+        if SIGNATURE_PARAMETERS.contains(&lower.as_str()) || Algorithm::of_header(&lower).is_some() {
             continue;
         }
         if lower.starts_with("x-amz-") {
             let header = HeaderName::try_from(&lower).ok().zip(HeaderValue::try_from(value).ok());
-            headers.push(header.ok_or_else(|| refused(format!("{lower} is not a valid header value")))?);
+            headers
+                .push(header.ok_or_else(|| invalid_request(format!("{lower} is not a valid header value")))?);
         } else {
-            kept.push(pair);
+            retained.push(pair);
         }
     }
-    let separator = if kept.is_empty() { "" } else { "?" };
-    let path = format!("{}{separator}{}", uri.path(), kept.join("&"));
+    let separator = if retained.is_empty() { "" } else { "?" };
+    let path = format!("{}{separator}{}", uri.path(), retained.join("&"));
     let uri = path.parse().map_err(|_invalid| S3Error::new(S3ErrorCode::InvalidURI))?;
     Ok((uri, headers))
 }
 
-/// Decodes a part of a path once. A `+` is itself there; in a query, it is a space.
-pub(super) fn decoded(text: &str) -> Result<String, S3Error> {
+/// Percent-decodes a path or path segment once. Unlike in a query, `+` is not a space.
+pub(super) fn decode_path(text: &str) -> Result<String, S3Error> {
     let invalid = || S3Error::new(S3ErrorCode::InvalidURI);
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((first, behind)) = rest.split_first() {
-        rest = behind;
+    while let Some((first, tail)) = rest.split_first() {
+        rest = tail;
         if *first != b'%' {
             bytes.push(*first);
             continue;
         }
-        let (digits, behind) = rest.split_at_checked(2).ok_or_else(invalid)?;
+        let (digits, tail) = rest.split_at_checked(2).ok_or_else(invalid)?;
         let digits = std::str::from_utf8(digits).map_err(|_bytes| invalid())?;
         bytes.push(u8::from_str_radix(digits, 16).map_err(|_digits| invalid())?);
-        rest = behind;
+        rest = tail;
     }
     String::from_utf8(bytes).map_err(|_bytes| invalid())
 }
 
-fn refused(words: String) -> S3Error {
-    S3Error::with_message(S3ErrorCode::InvalidRequest, words)
+fn invalid_request(message: String) -> S3Error {
+    S3Error::with_message(S3ErrorCode::InvalidRequest, message)
 }
 
-/// A date in the one format that the codec reads. Clients also send HTTP's obsolete formats, one-digit days and numeric zones.
+/// A date in the one format that the codec reads. Clients also send HTTP's obsolete formats, one-digit days
+/// and numeric zones.
 fn http_date(value: &HeaderValue) -> Option<HeaderValue> {
     let text = value.to_str().ok()?;
     let lenient = || {
@@ -155,7 +162,8 @@ fn http_date(value: &HeaderValue) -> Option<HeaderValue> {
             .filter(|date| date.year() < 9999)
             .map(|date| date.max(OffsetDateTime::UNIX_EPOCH).into())
     };
-    httpdate::fmt_http_date(httpdate::parse_http_date(text).ok().or_else(lenient)?).parse().ok()
+    let date = httpdate::parse_http_date(text).ok().or_else(lenient)?;
+    httpdate::fmt_http_date(date).parse().ok()
 }
 
 #[cfg(test)]
@@ -172,10 +180,11 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_signature_is_left_and_all_else_is() {
-        let link = "/b/a%2Fb//?prefix=a%20b&X-Amz-Signature=00&X-Amz-Expires=9&x-amz-acl=private&uploads\
+    fn strip_removes_only_the_signature() {
+        let presigned_url = "/b/a%2Fb//?prefix=a%20b&X-Amz-Signature=00&X-Amz-Expires=9&x-amz-acl=private&uploads\
                     &x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-checksum-mode=ENABLED&x-amz-meta-sum=1+%2B%201";
-        let request = stripped(link, &[("authorization", "x"), ("x-amz-meta-a", "b")], None).unwrap();
+        let request =
+            stripped(presigned_url, &[("authorization", "x"), ("x-amz-meta-a", "b")], None).unwrap();
         assert_eq!(request.uri, "/b/a%2Fb//?prefix=a%20b&uploads");
         assert_eq!(request.headers["x-amz-acl"], "private");
         assert_eq!(request.headers["x-amz-checksum-mode"], "ENABLED");
@@ -185,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_the_transport_are_not_told_of_the_object() {
+    fn strip_removes_aws_chunked_encoding() {
         let headers = [("content-encoding", "aws-chunked, gzip"), ("content-length", "99")];
         let request = stripped("/b/k", &headers, Some(5)).unwrap();
         assert_eq!(request.headers["content-encoding"], "gzip");
@@ -195,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn only_one_part_of_an_object_is_asked_for() {
-        for (range, is_kept) in [
+    fn only_a_single_valid_range_is_kept() {
+        for (range, is_retained) in [
             ("bytes=0-9", true),
             ("bytes=5-", true),
             ("bytes=-5", true),
@@ -207,13 +216,13 @@ mod tests {
             ("", false),
         ] {
             let request = stripped("/b/k", &[("range", range)], None).unwrap();
-            assert_eq!(request.headers.contains_key(RANGE), is_kept, "{range:?}");
+            assert_eq!(request.headers.contains_key(RANGE), is_retained, "{range:?}");
         }
     }
 
     #[test]
-    fn condition_on_no_date_is_none() {
-        for (date, is_kept) in [
+    fn precondition_with_invalid_date_is_ignored() {
+        for (date, is_retained) in [
             ("Sat, 29 Oct 1994 19:43:31 GMT", true),
             ("yesterday", false),
             ("1994-10-29", false),
@@ -221,13 +230,13 @@ mod tests {
         ] {
             for name in ["if-modified-since", "if-unmodified-since"] {
                 let request = stripped("/b/k", &[(name, date)], None).unwrap();
-                assert_eq!(request.headers.contains_key(name), is_kept, "{name}: {date:?}");
+                assert_eq!(request.headers.contains_key(name), is_retained, "{name}: {date:?}");
             }
         }
     }
 
     #[test]
-    fn what_has_two_meanings_is_refused() {
+    fn ambiguous_requests_are_rejected() {
         stripped("/b?prefix=a&prefix=b", &[], None).unwrap_err();
         stripped("/b?x-amz-acl=private", &[("x-amz-acl", "public-read")], None).unwrap_err();
         stripped("/b?prefix=%zz", &[], None).unwrap_err();

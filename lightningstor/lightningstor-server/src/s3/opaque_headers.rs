@@ -1,11 +1,12 @@
-//! Hides headers from the codec that S3 stores without parsing them. The codec would reject `Expires: 0`, or a file name in UTF-8.
+//! Hides headers from the codec that S3 stores without parsing them. The codec would reject `Expires: 0`, or
+//! a file name in UTF-8.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, header::CONTENT_TYPE};
 use s3s::S3Request;
 
 use super::codec::is_stored_header;
 
-/// Travels in the request's extensions.
+/// The removed headers, carried in the request's extensions.
 #[derive(Debug, Clone)]
 struct Hidden(HeaderMap);
 
@@ -13,7 +14,8 @@ pub(super) fn hide(request: &mut Request<s3s::Body>) {
     if request.method().is_safe() {
         return;
     }
-    // The codec could take a POST for a form by its type, and buffer the file before the sender is authorized.
+    // The codec could treat a POST as a form because of its `Content-Type`, and buffer the file before the
+    // sender is authorized.
     let is_post = request.method() == Method::POST;
     let is_plain = |name: &HeaderName, value: &HeaderValue| {
         name == CONTENT_TYPE && !is_post && value.as_bytes().is_ascii()
@@ -29,7 +31,7 @@ pub(super) fn hide(request: &mut Request<s3s::Body>) {
     }
 }
 
-/// Puts them back for an operation that creates an object.
+/// Restores the hidden headers for an operation that creates an object.
 pub(super) fn restore<T>(request: &mut S3Request<T>) {
     if let Some(Hidden(hidden)) = request.extensions.remove() {
         request.headers.extend(hidden);

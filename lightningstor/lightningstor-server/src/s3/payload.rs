@@ -1,4 +1,4 @@
-//! The payload of a request on its way to whoever stores it: without the frames of its transport, and checked as it was signed.
+//! Streams a request's payload, removing the `aws-chunked` framing and verifying it against the signature.
 
 use std::{
     pin::Pin,
@@ -16,46 +16,46 @@ use tonic::{Status, body::Body};
 
 use super::failure;
 
-/// A client that sends nothing for so long is taken for dead.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+/// A client that sends no data for this long is considered dead.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A payload as its request announces it.
+/// A payload's declared format and the decoder for it.
 pub(super) struct Payload {
     declared: Declared,
     decoder: Decoder,
 }
 
-/// What is known of a payload once all of it has passed. Clones are of the same payload.
+/// The result of verifying a payload, available once it has been read. Clones share their state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Outcome(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     trailers: Vec<Algorithm>,
-    ended: OnceLock<Result<Received, Broken>>,
+    result: OnceLock<Result<Received, PayloadError>>,
 }
 
-/// Why a payload broke off.
+/// The reason why reading a payload failed.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(super) enum Broken {
+pub(super) enum PayloadError {
     #[error(transparent)]
     Payload(Arc<BodyError>),
     #[error("the client disconnected")]
     Connection(Arc<Status>),
-    #[error("no data received for {} s", IDLE_MAX.as_secs())]
+    #[error("no data received for {} s", IDLE_TIMEOUT.as_secs())]
     Idle,
 }
 
-/// A payload that is checked while it is read.
-struct Checked {
-    sent: Body,
+/// A request body that is decoded and verified while it is read.
+struct VerifyingBody {
+    body: Body,
     decoder: Option<Decoder>,
-    /// What has arrived and was not decoded yet.
-    rest: Bytes,
-    /// Bytes that are left.
-    left: Option<u64>,
+    /// Input that has not been decoded yet.
+    buffer: Bytes,
+    /// The number of decoded bytes still expected, if known.
+    remaining_bytes: Option<u64>,
     outcome: Outcome,
-    /// Ends when nothing has come for too long.
+    /// Fires after [`IDLE_TIMEOUT`] without data.
     idle: Pin<Box<Sleep>>,
 }
 
@@ -64,7 +64,7 @@ impl Payload {
         Self { declared, decoder }
     }
 
-    /// How long it is without frames, if it has some.
+    /// The decoded length of an `aws-chunked` payload.
     pub(super) fn bytes(&self) -> Option<u64> {
         match self.declared {
             Declared::Chunked { bytes, .. } => Some(bytes),
@@ -72,117 +72,125 @@ impl Payload {
         }
     }
 
-    /// The payload that comes in a request's body.
-    pub(super) fn of(self, sent: Body) -> Result<(s3s::Body, Outcome), BodyError> {
-        let bytes = self.bytes().or_else(|| sent.size_hint().exact());
+    /// Wraps a request body in the decoder. Also returns a handle to the verification result.
+    pub(super) fn wrap_body(self, body: Body) -> Result<(s3s::Body, Outcome), BodyError> {
+        let bytes = self.bytes().or_else(|| body.size_hint().exact());
         let trailers = match self.declared {
             Declared::Chunked { trailers, .. } => trailers,
             _ => Vec::new(),
         };
-        let outcome = Outcome(Arc::new(Inner { trailers, ended: OnceLock::new() }));
-        if sent.is_end_stream() {
-            // Nobody may read it, but it has to be what was signed all the same.
-            outcome.end(Ok(self.decoder.finish()?));
+        let outcome = Outcome(Arc::new(Inner { trailers, result: OnceLock::new() }));
+        if body.is_end_stream() {
+            // An empty body may never be polled, but it must still match the signature.
+            outcome.set_result(Ok(self.decoder.finish()?));
             return Ok((s3s::Body::empty(), outcome));
         }
         let decoder = Some(self.decoder);
-        let idle = Box::pin(sleep(IDLE_MAX));
-        let checked =
-            Checked { sent, decoder, rest: Bytes::new(), left: bytes, outcome: outcome.clone(), idle };
-        Ok((s3s::Body::http_body_unsync(checked), outcome))
+        let idle = Box::pin(sleep(IDLE_TIMEOUT));
+        let verifying = VerifyingBody {
+            body,
+            decoder,
+            buffer: Bytes::new(),
+            remaining_bytes: bytes,
+            outcome: outcome.clone(),
+            idle,
+        };
+        Ok((s3s::Body::http_body_unsync(verifying), outcome))
     }
 }
 
 impl Outcome {
-    /// The checksum that will stand behind the payload.
+    /// The algorithm of the declared trailing checksum.
     pub(super) fn trailer(&self) -> Option<Algorithm> {
         self.0.trailers.first().copied()
     }
 
-    /// What was said about the payload behind it, once all of it was read.
+    /// The payload's trailers, once it has been read successfully.
     pub(super) fn received(&self) -> Option<&Received> {
-        self.0.ended.get()?.as_ref().ok()
+        self.0.result.get()?.as_ref().ok()
     }
 
-    /// What was wrong with the payload.
+    /// The error, if reading or verifying the payload failed.
     pub(super) fn failure(&self) -> Option<S3Error> {
-        match self.0.ended.get()? {
+        match self.0.result.get()? {
             Ok(_) => None,
-            Err(broken) => Some(failure::of_payload(broken)),
+            Err(payload_error) => Some(failure::from_payload_error(payload_error)),
         }
     }
 
-    fn end(&self, outcome: Result<Received, Broken>) {
-        // The first end counts; a payload that has broken off is not read again.
-        drop(self.0.ended.set(outcome));
+    fn set_result(&self, outcome: Result<Received, PayloadError>) {
+        // The first result wins. A failed payload is not read again.
+        drop(self.0.result.set(outcome));
     }
 }
 
-impl Checked {
-    fn broken(&mut self, broken: Broken) -> Broken {
+impl VerifyingBody {
+    fn fail(&mut self, payload_error: PayloadError) -> PayloadError {
         self.decoder = None;
-        self.outcome.end(Err(broken.clone()));
-        broken
+        self.outcome.set_result(Err(payload_error.clone()));
+        payload_error
     }
 
-    /// The next piece in what has arrived.
+    /// Decodes the next chunk from the buffer.
     fn decode(&mut self) -> Result<Option<Bytes>, BodyError> {
         let Some(decoder) = &mut self.decoder else { return Ok(None) };
-        let mut input = &self.rest[..];
+        let mut input = &self.buffer[..];
         let data = decoder.decode(&mut input)?;
-        let data = data.map(|data| shared(&self.rest, data));
-        self.rest = self.rest.slice_ref(input);
+        let data = data.map(|data| slice_or_copy(&self.buffer, data));
+        self.buffer = self.buffer.slice_ref(input);
         Ok(data)
     }
 }
 
-/// A piece as a part of what has arrived, if it lies there; otherwise it is copied.
-fn shared(arrived: &Bytes, data: &[u8]) -> Bytes {
-    let (all, part) = (arrived.as_ptr_range(), data.as_ptr_range());
-    let lies_there = all.start <= part.start && part.end <= all.end;
-    if lies_there { arrived.slice_ref(data) } else { Bytes::copy_from_slice(data) }
+/// Returns `data` as a zero-copy slice of `buffer` if it lies within it, and as a copy otherwise.
+fn slice_or_copy(buffer: &Bytes, data: &[u8]) -> Bytes {
+    let buffer_range = buffer.as_ptr_range();
+    let data_range = data.as_ptr_range();
+    let is_subslice = buffer_range.start <= data_range.start && data_range.end <= buffer_range.end;
+    if is_subslice { buffer.slice_ref(data) } else { Bytes::copy_from_slice(data) }
 }
 
-impl HttpBody for Checked {
+impl HttpBody for VerifyingBody {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = PayloadError;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, PayloadError>>> {
         let this = &mut *self;
         loop {
             match this.decode() {
                 Ok(Some(data)) => {
-                    this.left = this.left.map(|left| left.saturating_sub(data.len() as u64));
+                    this.remaining_bytes =
+                        this.remaining_bytes.map(|remaining| remaining.saturating_sub(data.len() as u64));
                     return Poll::Ready(Some(Ok(Frame::data(data))));
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    let broken = this.broken(Broken::Payload(Arc::new(error)));
-                    return Poll::Ready(Some(Err(broken)));
+                    let payload_error = this.fail(PayloadError::Payload(Arc::new(error)));
+                    return Poll::Ready(Some(Err(payload_error)));
                 }
             }
-            let Poll::Ready(frame) = Pin::new(&mut this.sent).poll_frame(context) else {
+            let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
                 ready!(this.idle.as_mut().poll(context));
-                return Poll::Ready(Some(Err(this.broken(Broken::Idle))));
+                return Poll::Ready(Some(Err(this.fail(PayloadError::Idle))));
             };
-            this.idle.as_mut().reset(Instant::now() + IDLE_MAX);
+            this.idle.as_mut().reset(Instant::now() + IDLE_TIMEOUT);
             match frame {
-                Some(Ok(frame)) => this.rest = frame.into_data().unwrap_or_default(),
+                Some(Ok(frame)) => this.buffer = frame.into_data().unwrap_or_default(),
                 Some(Err(status)) => {
-                    let broken = this.broken(Broken::Connection(Arc::new(status)));
-                    return Poll::Ready(Some(Err(broken)));
+                    let payload_error = this.fail(PayloadError::Connection(Arc::new(status)));
+                    return Poll::Ready(Some(Err(payload_error)));
                 }
                 None => {
                     let Some(decoder) = this.decoder.take() else { return Poll::Ready(None) };
                     return Poll::Ready(match decoder.finish() {
                         Ok(received) => {
-                            this.outcome.end(Ok(received));
+                            this.outcome.set_result(Ok(received));
                             None
                         }
-                        Err(error) => Some(Err(this.broken(Broken::Payload(Arc::new(error))))),
+                        Err(error) => Some(Err(this.fail(PayloadError::Payload(Arc::new(error))))),
                     });
                 }
             }
@@ -190,11 +198,11 @@ impl HttpBody for Checked {
     }
 
     fn is_end_stream(&self) -> bool {
-        // Only at its end is it known whether it was all.
+        // The payload is only known to be complete once the decoder has finished.
         self.decoder.is_none()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.left.map_or_else(SizeHint::default, SizeHint::with_exact)
+        self.remaining_bytes.map_or_else(SizeHint::default, SizeHint::with_exact)
     }
 }

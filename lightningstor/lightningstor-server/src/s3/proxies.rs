@@ -20,7 +20,8 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// Each proxy appends to the headers, so they are read from the right, and only as far as trusted proxies wrote them.
+    /// Each proxy appends to the headers, so they are read from the right, and only as far as trusted proxies
+    /// wrote them.
     pub(super) fn client(&self, mut origin: Origin, headers: &HeaderMap) -> Origin {
         if !self.contains(origin.address) {
             return origin;
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_trusted_proxies_appended_counts() {
+    fn only_hops_from_trusted_proxies_are_used() {
         let proxies = TrustedProxies::new(&["10.0.0.0/24".to_owned(), "::1".to_owned()]);
         for (peer, hops, scheme, client, is_secure) in [
             ("192.0.2.1", "10.0.0.1", "https", "192.0.2.1", false),

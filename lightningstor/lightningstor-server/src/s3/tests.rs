@@ -1,4 +1,4 @@
-//! Requests as clients send them, and their answers. Whose signature they have is known already.
+//! HTTP-level tests of the S3 API. Signature verification is bypassed by injecting the identity.
 
 use std::net::Ipv4Addr;
 
@@ -23,103 +23,109 @@ mod uploads;
 mod versions;
 
 const BUCKET: &str = "photos";
-/// As headers with grants name them.
-const EVERYBODY: &str = "uri=\"http://acs.amazonaws.com/groups/global/AllUsers\"";
+/// The `AllUsers` group in the syntax of grant headers.
+const ALL_USERS_GRANTEE: &str = "uri=\"http://acs.amazonaws.com/groups/global/AllUsers\"";
 
 /// Names and values of headers.
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
-/// The owner of a bucket.
+/// A test server with one bucket, and a client that acts as the bucket's owner.
 struct Owner {
     s3: S3,
     objects: Objects,
-    site: TestCluster,
+    cluster: TestCluster,
 }
 
-struct Answer {
+struct TestResponse {
     status: u16,
     headers: HeaderMap,
     text: String,
 }
 
-/// Somebody who has an access key of the bucket's project.
-fn own() -> Identity {
-    Identity::of_project(DEFAULT_PROJECT)
+/// An identity with an access key of the bucket's project.
+fn owner_identity() -> Identity {
+    Identity::for_project(DEFAULT_PROJECT)
 }
 
 impl Owner {
     async fn new() -> Self {
-        let site = TestCluster::new(1, ErasureCode::Copies).await;
-        let objects = site.objects();
+        let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+        let objects = cluster.objects();
         objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
-        Self { s3: S3::new(objects.clone(), &S3Config::default()), objects, site }
+        Self { s3: S3::new(objects.clone(), &S3Config::default()), objects, cluster }
     }
 
-    /// Sends a request to the bucket. `rest` is what stands behind its name.
-    async fn ask(&self, method: &str, rest: &str, headers: Headers<'_>, data: &str) -> Answer {
-        self.ask_as(own(), method, &format!("/{BUCKET}{rest}"), (headers, data)).await
+    /// Sends a request to the bucket as its owner. `suffix` is the part of the URI after the bucket name.
+    async fn send(&self, method: &str, suffix: &str, headers: Headers<'_>, data: &str) -> TestResponse {
+        self.send_as(owner_identity(), method, &format!("/{BUCKET}{suffix}"), (headers, data)).await
     }
 
-    async fn ask_as(
+    async fn send_as(
         &self,
         identity: Identity,
         method: &str,
         uri: &str,
         (headers, data): (Headers<'_>, &str),
-    ) -> Answer {
+    ) -> TestResponse {
         let mut request = Request::builder().method(method).uri(uri);
         for (name, value) in headers.iter().chain(&[("host", "s3.example.com")]) {
             request = request.header(*name, *value);
         }
-        // Nobody else can read it.
+        // A loopback connection counts as secure.
         let origin = Origin { address: Ipv4Addr::LOCALHOST.into(), tls: None };
         let request = request.header("content-length", data.len()).extension(identity).extension(origin);
         let request = request.body(s3s::Body::from(data.to_owned())).unwrap();
-        let answer = self.s3.ask_codec(request, Outcome::default()).await;
-        Answer::read(answer.unwrap_or_else(|error| error.to_http_response().unwrap())).await
+        let response = self.s3.call_codec(request, Outcome::default()).await;
+        TestResponse::read(response.unwrap_or_else(|error| error.to_http_response().unwrap())).await
     }
 
-    /// Sends a request that nobody has signed, as it comes over the wire.
-    async fn ask_openly(&self, method: &str, rest: &str, headers: Headers<'_>, data: &str) -> Answer {
-        let mut request = Request::builder().method(method).uri(format!("/{BUCKET}{rest}"));
+    /// Sends an unsigned request through the full HTTP service.
+    async fn send_anonymous(
+        &self,
+        method: &str,
+        suffix: &str,
+        headers: Headers<'_>,
+        data: &str,
+    ) -> TestResponse {
+        let mut request = Request::builder().method(method).uri(format!("/{BUCKET}{suffix}"));
         for (name, value) in headers.iter().chain(&[("host", "s3.example.com")]) {
             request = request.header(*name, *value);
         }
         let request = request.header("content-length", data.len());
         let body = Body::new(s3s::Body::from(data.to_owned()));
-        Answer::read(self.s3.answer(request.body(body).unwrap()).await).await
+        TestResponse::read(self.s3.handle(request.body(body).unwrap()).await).await
     }
 
-    /// Lets everybody do everything with the bucket.
-    async fn open(&self) {
-        assert_eq!(self.ask("DELETE", "?publicAccessBlock", &[], "").await.status, 204);
+    /// Grants everyone full access to the bucket.
+    async fn make_public(&self) {
+        assert_eq!(self.send("DELETE", "?publicAccessBlock", &[], "").await.status, 204);
         let policy = r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:*",
             "Resource": ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"]}}"#;
-        assert_eq!(self.ask("PUT", "?policy", &[], policy).await.status, 204);
+        assert_eq!(self.send("PUT", "?policy", &[], policy).await.status, 204);
     }
 
     /// Writes an object, and returns its ETag.
     async fn put(&self, key: &str, headers: Headers<'_>, data: &str) -> String {
-        let answer = self.ask("PUT", &format!("/{key}"), headers, data).await;
-        assert_eq!(answer.status, 200, "{}", answer.text);
-        answer.header("etag").to_owned()
+        let response = self.send("PUT", &format!("/{key}"), headers, data).await;
+        assert_eq!(response.status, 200, "{}", response.text);
+        response.header("etag").to_owned()
     }
 
-    async fn enable_versions(&self) {
+    async fn enable_versioning(&self) {
         let versions = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-        assert_eq!(self.ask("PUT", "?versioning", &[], versions).await.status, 200);
+        assert_eq!(self.send("PUT", "?versioning", &[], versions).await.status, 200);
     }
 }
 
-impl Answer {
-    async fn read(answer: Response<s3s::Body>) -> Self {
-        let (parts, body) = answer.into_parts();
+impl TestResponse {
+    async fn read(response: Response<s3s::Body>) -> Self {
+        let (parts, body) = response.into_parts();
         let data: Vec<Bytes> = body.try_collect().await.unwrap();
         let text = String::from_utf8(data.concat()).unwrap();
         Self { status: parts.status.as_u16(), headers: parts.headers, text }
     }
 
-    /// Empty if there is none.
+    /// The header's value, or an empty string if it is absent.
     fn header(&self, name: &str) -> &str {
         self.headers.get(name).map_or("", |value| value.to_str().unwrap())
     }
@@ -131,7 +137,7 @@ fn one_rule(rule: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_meant_is_refused_in_the_words_of_aws() {
+async fn invalid_arguments_get_aws_messages() {
     let owner = Owner::new().await;
     let lock = |days: &str| {
         let retention =
@@ -141,82 +147,83 @@ async fn what_cannot_be_meant_is_refused_in_the_words_of_aws() {
              </ObjectLockConfiguration>"
         )
     };
-    for (method, query, data, words) in [
+    for (method, query, data, message) in [
         ("GET", "?versions&version-id-marker=null", "", "without a key marker"),
         ("PUT", "?object-lock", &*lock("0"), "must be a positive integer value"),
         ("PUT", "?object-lock", &*lock("-1"), "must be a positive integer value"),
         ("PUT", "?object-lock", &*lock("36501"), "too large"),
     ] {
-        let answer = owner.ask(method, query, &[], data).await;
-        assert_eq!(answer.status, 400, "{query} {data}: {}", answer.text);
-        let is_known = answer.text.contains("<Code>InvalidArgument</Code>") && answer.text.contains(words);
-        assert!(is_known, "{query} {data}: {}", answer.text);
+        let response = owner.send(method, query, &[], data).await;
+        assert_eq!(response.status, 400, "{query} {data}: {}", response.text);
+        let is_expected_error =
+            response.text.contains("<Code>InvalidArgument</Code>") && response.text.contains(message);
+        assert!(is_expected_error, "{query} {data}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_bucket_is_not_made_public_in_passing() {
+async fn create_bucket_rejects_public_acl() {
     let owner = Owner::new().await;
     for (acl, status) in [
         (("x-amz-acl", "public-read"), 400),
-        (("x-amz-grant-read", EVERYBODY), 400),
+        (("x-amz-grant-read", ALL_USERS_GRANTEE), 400),
         (("x-amz-acl", "private"), 200),
     ] {
-        let answer = owner.ask("PUT", "", &[acl], "").await;
-        assert_eq!(answer.status, status, "{acl:?}: {}", answer.text);
+        let response = owner.send("PUT", "", &[acl], "").await;
+        assert_eq!(response.status, status, "{acl:?}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bucket_beyond_the_limit_of_the_project_is_refused_with_the_limit() {
-    let site = TestCluster::new(1, ErasureCode::Copies).await;
-    let objects = site.objects();
+async fn too_many_buckets_error_names_the_limit() {
+    let cluster = TestCluster::new(1, ErasureCode::Copies).await;
+    let objects = cluster.objects();
     objects.create_bucket(DEFAULT_PROJECT, BUCKET, false).await.unwrap();
-    objects.quota_usage.limit(DEFAULT_PROJECT, Some(1), None).await.unwrap();
-    let owner = Owner { s3: S3::new(objects.clone(), &S3Config::default()), objects, site };
-    let answer = owner.ask_as(own(), "PUT", "/more", (&[], "")).await;
-    assert_eq!(answer.status, 400, "{}", answer.text);
-    let is_told =
-        answer.text.contains("<Code>TooManyBuckets</Code>") && answer.text.contains("may have 1 bucket,");
-    assert!(is_told, "{}", answer.text);
-    assert_eq!(owner.ask("PUT", "", &[], "").await.status, 200, "it is there already");
-    assert_eq!(owner.ask("DELETE", "", &[], "").await.status, 204);
-    assert_eq!(owner.ask_as(own(), "PUT", "/more", (&[], "")).await.status, 200);
+    objects.quota_usage.set_limits(DEFAULT_PROJECT, Some(1), None).await.unwrap();
+    let owner = Owner { s3: S3::new(objects.clone(), &S3Config::default()), objects, cluster };
+    let response = owner.send_as(owner_identity(), "PUT", "/more", (&[], "")).await;
+    assert_eq!(response.status, 400, "{}", response.text);
+    let is_expected_error =
+        response.text.contains("<Code>TooManyBuckets</Code>") && response.text.contains("may have 1 bucket,");
+    assert!(is_expected_error, "{}", response.text);
+    assert_eq!(owner.send("PUT", "", &[], "").await.status, 200, "the bucket already exists");
+    assert_eq!(owner.send("DELETE", "", &[], "").await.status, 204);
+    assert_eq!(owner.send_as(owner_identity(), "PUT", "/more", (&[], "")).await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_believes_that_an_upload_has_let_others_in() {
+async fn upload_with_grants_fails_when_acls_are_disabled() {
     let owner = Owner::new().await;
     owner.put("a", &[("x-amz-acl", "bucket-owner-full-control")], "").await;
     let source = ("x-amz-copy-source", "photos/a");
-    for acl in [("x-amz-acl", "public-read"), ("x-amz-grant-read", EVERYBODY)] {
+    for acl in [("x-amz-acl", "public-read"), ("x-amz-grant-read", ALL_USERS_GRANTEE)] {
         for (method, rest, headers) in
             [("PUT", "/b", &[acl][..]), ("PUT", "/b", &[acl, source]), ("POST", "/b?uploads", &[acl])]
         {
-            let answer = owner.ask(method, rest, headers, "").await;
-            assert_eq!(answer.status, 400, "{method} {headers:?}: {}", answer.text);
-            let is_told = answer.text.contains("<Code>AccessControlListNotSupported</Code>");
-            assert!(is_told, "{method} {headers:?}: {}", answer.text);
+            let response = owner.send(method, rest, headers, "").await;
+            assert_eq!(response.status, 400, "{method} {headers:?}: {}", response.text);
+            let is_expected_error = response.text.contains("<Code>AccessControlListNotSupported</Code>");
+            assert!(is_expected_error, "{method} {headers:?}: {}", response.text);
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_for_leave_says_for_which_page_and_what() {
+async fn preflight_requires_origin_and_method() {
     let owner = Owner::new().await;
-    let asked = [("origin", "https://example.com"), ("access-control-request-method", "GET")];
-    for (headers, status) in [(&asked[..0], 400), (&asked[..1], 400), (&asked[..], 403)] {
+    let preflight = [("origin", "https://example.com"), ("access-control-request-method", "GET")];
+    for (headers, status) in [(&preflight[..0], 400), (&preflight[..1], 400), (&preflight[..], 403)] {
         let mut request = Request::builder().method("OPTIONS").uri("/photos/a");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let answer = owner.s3.answer(request.body(Body::default()).unwrap()).await;
-        assert_eq!(answer.status(), status, "{headers:?}");
+        let response = owner.s3.handle(request.body(Body::default()).unwrap()).await;
+        assert_eq!(response.status(), status, "{headers:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_done_to_a_subresource_is_never_done_to_the_object_or_the_bucket() {
+async fn unknown_subresource_does_not_affect_object_or_bucket() {
     let owner = Owner::new().await;
     owner.put("a", &[], "0123456789").await;
     for (method, rest) in [
@@ -227,25 +234,25 @@ async fn what_is_done_to_a_subresource_is_never_done_to_the_object_or_the_bucket
         ("PUT", "?abac"),
         ("DELETE", "?metadataConfiguration"),
     ] {
-        let answer = owner.ask(method, rest, &[], "").await;
-        assert_eq!(answer.status, 501, "{method} {rest}: {}", answer.text);
+        let response = owner.send(method, rest, &[], "").await;
+        assert_eq!(response.status, 501, "{method} {rest}: {}", response.text);
     }
-    assert_eq!(owner.ask("GET", "/a", &[], "").await.text, "0123456789");
-    assert_eq!(owner.ask("PUT", "/a?x-id=PutObject", &[], "").await.status, 200);
+    assert_eq!(owner.send("GET", "/a", &[], "").await.text, "0123456789");
+    assert_eq!(owner.send("PUT", "/a?x-id=PutObject", &[], "").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn request_that_lacks_a_parameter_is_never_one_on_the_object() {
+async fn incomplete_query_does_not_affect_object() {
     let owner = Owner::new().await;
     owner.put("a", &[], "0123456789").await;
-    let begun = owner.ask("POST", "/a?uploads", &[], "").await.text;
-    let id = begun.split("<UploadId>").nth(1).and_then(|rest| rest.split('<').next()).unwrap();
-    let of_upload = format!("/a?uploadId={id}");
+    let created = owner.send("POST", "/a?uploads", &[], "").await.text;
+    let id = created.split("<UploadId>").nth(1).and_then(|rest| rest.split('<').next()).unwrap();
+    let upload_path = format!("/a?uploadId={id}");
     let none: Headers<'_> = &[];
     let source = ("x-amz-copy-source", "photos/a");
     for (method, rest, headers) in [
-        ("PUT", &*of_upload, none),
-        ("PUT", &of_upload, &[source, ("x-amz-metadata-directive", "REPLACE")]),
+        ("PUT", &*upload_path, none),
+        ("PUT", &upload_path, &[source, ("x-amz-metadata-directive", "REPLACE")]),
         ("PUT", "/a?upload%49d=b", &[]),
         ("PUT", "/a?partNumber=1", &[]),
         ("PUT", "/a?partNumber=1&uploadId=", &[]),
@@ -257,22 +264,28 @@ async fn request_that_lacks_a_parameter_is_never_one_on_the_object() {
         ("DELETE", "/a?uploadId=", &[]),
         ("DELETE", "/a?versionId=", &[]),
         ("DELETE", "?uploadId=b", &[]),
-        ("HEAD", &of_upload, &[]),
+        ("HEAD", &upload_path, &[]),
         ("GET", "/a?uploads", &[]),
         ("GET", "/a?annotation&annotationName=b", &[]),
     ] {
-        let answer = owner.ask(method, rest, headers, "b").await;
-        assert!(matches!(answer.status, 400 | 404), "{method} {rest}: {} {}", answer.status, answer.text);
+        let response = owner.send(method, rest, headers, "b").await;
+        assert!(
+            matches!(response.status, 400 | 404),
+            "{method} {rest}: {} {}",
+            response.status,
+            response.text
+        );
     }
-    // Pages get around a browser's cache by such words.
+    // Web pages use valueless parameters for cache busting.
     for query in ["", "?17", "?partNumber=1"] {
-        assert_eq!(owner.ask("GET", &format!("/a{query}"), &[], "").await.text, "0123456789", "{query}");
+        assert_eq!(owner.send("GET", &format!("/a{query}"), &[], "").await.text, "0123456789", "{query}");
     }
 }
 
-/// Such as those of configurations, when the word is lost that says of which kind they are.
+/// For example, a configuration request that has its `id` but has lost the parameter that names the
+/// subresource.
 #[tokio::test(flavor = "multi_thread")]
-async fn request_that_lacks_its_subresource_is_never_one_on_the_bucket() {
+async fn missing_subresource_does_not_affect_bucket() {
     let owner = Owner::new().await;
     for (method, rest, status) in [
         ("DELETE", "?id=a", 400),
@@ -288,8 +301,8 @@ async fn request_that_lacks_its_subresource_is_never_one_on_the_bucket() {
         ("HEAD", "", 200),
         ("DELETE", "?x-id=DeleteBucket", 204),
     ] {
-        let answer = owner.ask(method, rest, &[], "").await;
-        assert_eq!(answer.status, status, "{method} {rest}: {}", answer.text);
+        let response = owner.send(method, rest, &[], "").await;
+        assert_eq!(response.status, status, "{method} {rest}: {}", response.text);
     }
 }
 
@@ -298,6 +311,6 @@ async fn form_with_a_query_is_not_read() {
     let owner = Owner::new().await;
     let request = Request::builder().method("POST").uri("/photos?a=b").header("host", "s3.example.com");
     let request = request.header("content-type", "multipart/form-data; boundary=b");
-    let answer = owner.s3.answer(request.body(Body::default()).unwrap()).await;
-    assert_eq!(answer.status(), 501);
+    let response = owner.s3.handle(request.body(Body::default()).unwrap()).await;
+    assert_eq!(response.status(), 501);
 }

@@ -1,4 +1,5 @@
-//! Keeps dead data for as long as a backup refers to it, within a budget. When space runs short, the oldest backup loses its data first.
+//! Keeps dead data for as long as a backup refers to it, within a budget. When space runs short, the oldest
+//! backup loses its data first.
 
 use std::collections::BTreeSet;
 
@@ -7,24 +8,24 @@ use metadata_store::{MetadataStore as _, Record, Scan, Version};
 use photon_records::{BackupHold, BackupHolds};
 use tokio::sync::Mutex;
 
-use super::{RECORDS_MAX, SweepError, Sweeper, Targets, dead_of, removal};
+use super::{RECORDS_MAX, SweepError, Sweeper, Targets, decode_garbage, removal};
 use crate::{metadata::keys, placement::ErasureCode};
 
-/// What is retained, and how much may be.
+/// The accounting and the budget for retained data.
 #[derive(Debug)]
 pub(crate) struct Retention {
-    /// Of the size of all disks.
+    /// The budget, as a percentage of total disk capacity.
     percent: u8,
-    /// `None`: the records have not been read yet.
+    /// `None` until the retained records have been scanned.
     tally: Mutex<Option<Tally>>,
 }
 
 #[derive(Debug, Default)]
 struct Tally {
-    /// The holds by which the records were judged.
+    /// The holds against which the records were evaluated.
     holds: Vec<BackupHold>,
-    /// Names of those that keep anything.
-    keeping: BTreeSet<String>,
+    /// The names of the holds that retain any data.
+    retaining_holds: BTreeSet<String>,
     bytes: u64,
 }
 
@@ -33,20 +34,21 @@ impl Retention {
         Self { percent, tally: Mutex::default() }
     }
 
-    /// Another process sweeps, so the tally goes stale.
+    /// Discards the tally, which goes stale while another process sweeps.
     pub(super) async fn reset(&self) {
         *self.tally.lock().await = None;
     }
 }
 
 impl Tally {
-    /// Counts a record whose data died at this revision, if any hold covers it.
-    fn keeps(&mut self, record: &Record, died: Version) -> bool {
-        let dead = dead_of(record);
+    /// Returns whether any hold covers data that was deleted at revision `deleted_at`. If so, adds the record
+    /// to the tally.
+    fn add_if_covered(&mut self, record: &Record, deleted_at: Version) -> bool {
+        let dead = decode_garbage(record);
         let Some(oldest) = dead.data.iter().min().filter(|_| !dead.is_pending) else { return false };
-        let mut covering = self.holds.iter().filter(|hold| hold.covers(*oldest, died)).peekable();
+        let mut covering = self.holds.iter().filter(|hold| hold.covers(*oldest, deleted_at)).peekable();
         let is_covered = covering.peek().is_some();
-        self.keeping.extend(covering.map(|hold| hold.name.clone()));
+        self.retaining_holds.extend(covering.map(|hold| hold.name.clone()));
         self.bytes += if is_covered { dead.bytes } else { 0 };
         is_covered
     }
@@ -57,47 +59,53 @@ impl Sweeper {
         BackupHolds::new(&self.store, keys::PREFIX)
     }
 
-    /// Moves the records that a backup needs to `retained/`, and returns the others. The holds are read after the records: a backup that
-    /// begins later cannot refer to them.
+    /// Moves the records that a backup needs to `retained/`, and returns the others. The holds are read after
+    /// the records: a backup that begins later cannot refer to them.
     pub(super) async fn retain(&self, due: Vec<Record>) -> Result<Vec<Record>, SweepError> {
         if due.is_empty() {
             return Ok(due);
         }
         let mut added = Tally { holds: self.holds().list().await?.0, ..Tally::default() };
-        let (kept, others): (Vec<_>, _) =
-            due.into_iter().partition(|record| added.keeps(record, record.version));
+        let (retained, others): (Vec<_>, _) =
+            due.into_iter().partition(|record| added.add_if_covered(record, record.version));
         let mut tally = self.retention.tally.lock().await;
-        // If the move fails half-way, everything is counted anew.
-        let before = tally.take().filter(|before| before.holds == added.holds);
-        let moves = kept.iter().map(|record| {
-            let folder = format!("{}{:020}/", keys::RETAINED, record.version.0);
-            self.commits.commit(removal(record, record.version, Some(&folder)))
+        // Take the tally, so that it is recomputed if the moves fail partway.
+        let previous = tally.take().filter(|previous| previous.holds == added.holds);
+        let moves = retained.iter().map(|record| {
+            let prefix = format!("{}{:020}/", keys::RETAINED, record.version.0);
+            self.commits.commit(removal(record, record.version, Some(&prefix)))
         });
         try_join_all(moves).await?;
-        *tally = before.map(|before| Tally {
-            bytes: before.bytes + added.bytes,
-            keeping: &before.keeping | &added.keeping,
-            ..before
+        *tally = previous.map(|previous| Tally {
+            bytes: previous.bytes + added.bytes,
+            retaining_holds: &previous.retaining_holds | &added.retaining_holds,
+            ..previous
         });
         Ok(others)
     }
 
-    /// Deletes what no backup needs any more, and gives up the oldest backup if too much is left.
+    /// Deletes data that no backup needs any more. If the rest exceeds the budget or a disk is short of
+    /// space, marks the oldest backup that retains data as incomplete.
     pub(super) async fn review_retained(&self) -> Result<(), SweepError> {
         let Some(targets) = self.targets() else { return Ok(()) };
-        let (holds, mut tally) = (self.holds().list().await?.0, self.retention.tally.lock().await);
-        let Some(counted) = tally.as_ref().filter(|tally| tally.holds == holds) else {
-            // The budget is looked at in the next round, when the disks have freed what goes now.
+        let holds = self.holds().list().await?.0;
+        let mut tally = self.retention.tally.lock().await;
+        let Some(current) = tally.as_ref().filter(|tally| tally.holds == holds) else {
+            // The budget is checked in the next round, after the disks have freed the data that is deleted
+            // now.
             *tally = self.release(holds, &targets).await?;
             return Ok(());
         };
         let view = self.disks.cluster().view();
-        let size_bytes: u64 = view.used().filter_map(|disk| Some(view.disks.get(&disk)?.record.bytes)).sum();
-        let copies = view.used().count().min(ErasureCode::Copies.slots()) as u64;
-        let is_over = counted.bytes * copies > size_bytes / 100 * u64::from(self.retention.percent);
-        let is_short = view.used().any(|disk| self.disks.usage(disk).is_some_and(|usage| usage.is_short));
-        if let Some(oldest) =
-            holds.iter().find(|hold| (is_over || is_short) && counted.keeping.contains(&hold.name))
+        let size_bytes: u64 =
+            view.active_disks().filter_map(|disk| Some(view.disks.get(&disk)?.record.bytes)).sum();
+        let copies = view.active_disks().count().min(ErasureCode::Copies.slots()) as u64;
+        let is_over_budget = current.bytes * copies > size_bytes / 100 * u64::from(self.retention.percent);
+        let is_short =
+            view.active_disks().any(|disk| self.disks.usage(disk).is_some_and(|usage| usage.is_short));
+        if let Some(oldest) = holds
+            .iter()
+            .find(|hold| (is_over_budget || is_short) && current.retaining_holds.contains(&hold.name))
         {
             tracing::warn!(
                 backup = oldest.name,
@@ -109,7 +117,8 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Goes through all retained records; `None`: the holds have changed meanwhile.
+    /// Scans all retained records, deletes those that no hold covers, and tallies the rest. Returns `None` if
+    /// the holds changed during the scan.
     async fn release(&self, holds: Vec<BackupHold>, targets: &Targets) -> Result<Option<Tally>, SweepError> {
         let mut tally = Tally { holds, ..Tally::default() };
         let mut scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::RETAINED) };
@@ -119,9 +128,11 @@ impl Sweeper {
                 return Ok(None);
             }
             page.records.retain(|record| {
-                let died =
-                    record.key[keys::RETAINED.len()..].split('/').next().and_then(|died| died.parse().ok());
-                !tally.keeps(record, died.map_or(record.version, Version))
+                let deleted_at = record.key[keys::RETAINED.len()..]
+                    .split('/')
+                    .next()
+                    .and_then(|deleted_at| deleted_at.parse().ok());
+                !tally.add_if_covered(record, deleted_at.map_or(record.version, Version))
             });
             self.delete(&page.records, targets).await?;
             let Some(next) = page.next else { return Ok(Some(tally)) };

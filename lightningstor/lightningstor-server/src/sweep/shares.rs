@@ -1,36 +1,38 @@
-//! Data that several objects share dies with the last of them.
+//! Reference counting for data that several objects share.
 
 use metadata_store::{Compare, MetadataStore as _, Scan, Version, Write};
 
-use super::{RECORDS_MAX, SweepError, Sweeper, dead_of};
+use super::{RECORDS_MAX, SweepError, Sweeper, decode_garbage};
 use crate::{
     commits::Change,
-    data::bury_data,
+    data::schedule_deletion,
     metadata::{keys, records::ShareRecord},
 };
 
 impl Sweeper {
-    /// Counts one holder less of shared data for each object that was deleted; whether there may be more. Data without a holder is
-    /// dead.
+    /// Decrements the reference count of shared data for each deleted object. Data with no references left
+    /// becomes garbage. Returns whether there may be more to process.
     pub(super) async fn sweep_released(&self) -> Result<bool, SweepError> {
         let scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::RELEASED) };
-        let (notes, mut counted) = (self.store.page(&scan, None).await?.records, 0);
-        let is_full = notes.len() == RECORDS_MAX;
-        for note in notes {
-            let dead = dead_of(&note);
+        let releases = self.store.page(&scan, None).await?.records;
+        let mut processed = 0;
+        let is_full_page = releases.len() == RECORDS_MAX;
+        for release in releases {
+            let dead = decode_garbage(&release);
             let data = dead.ids();
             let Some(first) = data.first() else { continue };
             let key = keys::share(*first);
-            let known = self.store.get(&key, Version::ABSENT).await?;
-            let version = known.as_ref().map_or(Version::ABSENT, |known| known.version);
-            let holders =
-                known.map_or(Ok(1), |known| known.decode().map(|share: ShareRecord| share.holders))?;
+            let share_record = self.store.get(&key, Version::ABSENT).await?;
+            let version = share_record.as_ref().map_or(Version::ABSENT, |share_record| share_record.version);
+            let holders = share_record.map_or(Ok(1), |share_record| {
+                share_record.decode().map(|share: ShareRecord| share.holders)
+            })?;
             let mut change = Change {
                 compares: vec![
-                    Compare { key: note.key.clone(), version: note.version },
+                    Compare { key: release.key.clone(), version: release.version },
                     Compare { key: key.clone(), version },
                 ],
-                writes: vec![Write::Delete { key: note.key }],
+                writes: vec![Write::Delete { key: release.key }],
                 ..Change::default()
             };
             if holders > 1 {
@@ -38,13 +40,13 @@ impl Sweeper {
                 change.writes.push(Write::Put { key, value });
             } else {
                 change.writes.push(Write::Delete { key });
-                bury_data(&dead, &mut change);
+                schedule_deletion(&dead, &mut change);
             }
-            // If somebody has copied the object meanwhile, the next sweep counts again.
+            // If the object was copied concurrently, the commit conflicts and the next sweep retries.
             if self.commits.try_commit(change).await?.is_some() {
-                counted += 1;
+                processed += 1;
             }
         }
-        Ok(is_full && counted > 0)
+        Ok(is_full_page && processed > 0)
     }
 }

@@ -1,4 +1,4 @@
-//! Deletes what is left of uploads that have ended.
+//! Cleans up after completed and aborted multipart uploads.
 
 use futures::future::try_join_all;
 use metadata_store::{Compare, MetadataStore as _, Record, Scan, StoreError, Write};
@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::{RECORDS_MAX, SweepError, Sweeper};
 use crate::{
     commits::Change,
-    data::bury,
+    data::release_data,
     metadata::{head::Head, keys, records::EndedUploadRecord},
     usage::Usage,
 };
@@ -16,7 +16,8 @@ use crate::{
 const CONCURRENT_UPLOADS: usize = 64;
 
 impl Sweeper {
-    /// Deletes the parts of uploads that have ended, and leaves the data of those that no object has adopted to the dead.
+    /// Deletes the part records of completed and aborted uploads. The data of parts that no object adopted
+    /// becomes garbage.
     pub(super) async fn sweep_uploads(&self) -> Result<(), SweepError> {
         let mut token = None;
         loop {
@@ -40,7 +41,7 @@ impl Sweeper {
         Ok(())
     }
 
-    /// Deletes one page of an upload's parts; whether there were any.
+    /// Deletes one page of an upload's parts. Returns whether there were any.
     async fn sweep_parts(&self, upload: Uuid, adopted: &[u16]) -> Result<bool, SweepError> {
         let scan = Scan { limit: RECORDS_MAX, ..Scan::under(keys::parts(upload)) };
         let page = self.store.page(&scan, None).await?;
@@ -48,17 +49,17 @@ impl Sweeper {
         for part in &page.records {
             let is_adopted = keys::part_number(&part.key).is_some_and(|number| adopted.contains(&number));
             let head = Head::decode(&part.value).map_err(StoreError::from)?;
-            if let Some((bucket, _)) = Usage::of_part(&head) {
+            if let Some((bucket, _)) = Usage::for_part(&head) {
                 change.charge(bucket, -head.footprint());
             }
             if !is_adopted {
-                bury(&head, &mut change);
-                change.lose_part(&head);
+                release_data(&head, &mut change);
+                change.remove_part_usage(&head);
             }
             change.compares.push(Compare { key: part.key.clone(), version: part.version });
             change.writes.push(Write::Delete { key: part.key.clone() });
         }
-        // A deleted bucket has no rows, and gets none.
+        // A deleted bucket has no usage rows. Do not recreate them.
         if let Some((bucket, _)) = change.usage.first()
             && self.store.scan(&keys::usage(*bucket), 1, None).await?.records.is_empty()
         {

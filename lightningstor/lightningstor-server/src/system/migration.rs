@@ -64,18 +64,20 @@ pub(super) async fn was_created_by_plasmavmc(
                 if !is_system_object(&key) {
                     return Ok(false);
                 }
-                has_older_image |= image_created_unix_ms(&key).is_some_and(|at| at <= bucket.created_unix_ms);
+                has_older_image |= image_created_unix_ms(&key)
+                    .is_some_and(|created_ms| created_ms <= bucket.created_unix_ms);
             }
         }
     }
     Ok(has_older_image)
 }
 
-/// Moves images and backups from the tenant's bucket `name` to `target`, and opens that for requests.
+/// Moves images and backups from the tenant's bucket `name` to `target`, then lets `target` serve requests.
 ///
-/// The source accepts no more of them, so one pass finds all. It can be repeated, also concurrently.
+/// The source rejects new system objects, so one pass finds them all. It is safe to repeat, even
+/// concurrently.
 pub(super) async fn move_objects(objects: &Objects, name: &str, target: &Bucket) -> Result<(), ObjectError> {
-    let source = objects.catalog.bucket_now(name).await?;
+    let source = objects.catalog.fetch_bucket(name).await?;
     let mut encrypts = false;
     if let Some(mut source) = source.filter(|source| Some(source.record.id) == target.record.moving_from) {
         encrypts = source.record.encrypts;
@@ -113,10 +115,10 @@ async fn move_object(
         Err(ObjectError::NoObject) => return Ok(()),
         result => result?,
     };
-    let version = head.listed.version();
+    let version = head.summary.version();
     let details = Details { headers: head.details.headers, ..Details::default() };
     match objects.share((source, key, version), target, key, &details, &Condition::Absent).await {
-        Ok(Some(_)) | Err(ObjectError::Condition) => {}
+        Ok(Some(_)) | Err(ObjectError::PreconditionFailed) => {}
         // Another process has moved it.
         Ok(None) | Err(ObjectError::NoVersion) => return Ok(()),
         Err(error) => return Err(error),

@@ -20,10 +20,10 @@ async fn sessions_need_no_quota_keep_the_role_and_expire() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
     let no_keys = LimitProjectRequest { access_keys_max: Some(0), ..LimitProjectRequest::default() };
-    node.projects().limit_project(by(&node.admin, no_keys)).await.unwrap();
+    node.projects().limit_project(with_token(&node.admin, no_keys)).await.unwrap();
     let create = async |token, project: &str, is_read_only, lifetime_s| {
         let request =
-            by(token, CreateSessionRequest { project: project.to_owned(), is_read_only, lifetime_s });
+            with_token(token, CreateSessionRequest { project: project.to_owned(), is_read_only, lifetime_s });
         let response = SessionsClient::new(node.channel.clone()).create_session(request).await;
         response.map(Response::into_inner).map_err(|status| status.code())
     };
@@ -63,21 +63,23 @@ async fn only_the_image_key_moves_to_the_system_project() {
         (KEY_COMMENT, true, SystemStorageState::Ready),
     ] {
         let request = CreateAccessKeyRequest { comment: comment.to_owned(), ..Default::default() };
-        let created = node.keys().create_access_key(by(&node.admin, request)).await.unwrap().into_inner();
+        let created =
+            node.keys().create_access_key(with_token(&node.admin, request)).await.unwrap().into_inner();
         let request = EnsureSystemStorageRequest {
             bucket: "plasmavmc".to_owned(),
             access_key: created.key.unwrap().id,
             secret_key: if has_secret { created.secret_key } else { new_secret() },
         };
         let mut client = SystemStorageClient::new(node.channel.clone());
-        let response = client.ensure_system_storage(by(&MACHINES.0, request)).await.unwrap();
+        let response = client.ensure_system_storage(with_token(&PLASMAVMC.0, request)).await.unwrap();
         assert_eq!(response.get_ref().state(), expected);
     }
-    assert_eq!(node.listed(&node.admin).await.len(), 2);
-    let project = node.projects().get_project(by(&node.admin, GetProjectRequest::default())).await;
+    assert_eq!(node.list_key_ids(&node.admin).await.len(), 2);
+    let project = node.projects().get_project(with_token(&node.admin, GetProjectRequest::default())).await;
     assert_eq!(project.unwrap().into_inner().project.unwrap().access_keys, 2);
-    let buckets =
-        BucketsClient::new(node.channel.clone()).list_buckets(by(&node.admin, Default::default())).await;
+    let buckets = BucketsClient::new(node.channel.clone())
+        .list_buckets(with_token(&node.admin, Default::default()))
+        .await;
     assert!(buckets.unwrap().into_inner().buckets.is_empty());
     node.stop().await;
 }

@@ -1,24 +1,25 @@
-//! Maps S3 operations to policy actions ("Required permissions for Amazon S3 API operations" in the S3 user guide).
+//! Maps S3 operations to policy actions ("Required permissions for Amazon S3 API operations" in the S3 user
+//! guide).
 
 use http::HeaderMap;
 
 use crate::acl::{GRANT_HEADERS, READ, READ_ACP, WRITE, WRITE_ACP};
 
-/// What somebody must be allowed to do.
+/// The permission that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Needed {
-    /// This, and what the request's headers add to it.
+pub(super) enum Requirement {
+    /// This action, plus any that the request's headers imply.
     Actions(&'static str),
-    /// What the request's body says. The operation itself asks for it.
-    ForEach,
-    /// Policies have no word for it: it is for the project's own keys.
-    Nothing,
+    /// The actions depend on the request body, so the handler authorizes them.
+    CheckedByHandler,
+    /// No policy action exists, so only the project's own keys are allowed.
+    OwnerOnly,
 }
 
-pub(super) fn needed(operation: &str, has_version: bool) -> Needed {
-    Needed::Actions(match operation {
+pub(super) fn requirement(operation: &str, has_version: bool) -> Requirement {
+    Requirement::Actions(match operation {
         "DeleteObjects" | "PutObjectTagging" | "PutObjectRetention" | "PutObjectLegalHold" => {
-            return Needed::ForEach;
+            return Requirement::CheckedByHandler;
         }
         "GetObject" | "HeadObject" if has_version => "s3:GetObjectVersion",
         "GetObject" | "HeadObject" => "s3:GetObject",
@@ -82,39 +83,39 @@ pub(super) fn needed(operation: &str, has_version: bool) -> Needed {
         "PutBucketRequestPayment" => "s3:PutBucketRequestPayment",
         "GetBucketWebsite" => "s3:GetBucketWebsite",
         "DeleteBucketWebsite" => "s3:DeleteBucketWebsite",
-        _ => return Needed::Nothing,
+        _ => return Requirement::OwnerOnly,
     })
 }
 
-/// Whether an operation changes nothing, as its name says.
-pub(super) fn reads(operation: &str) -> bool {
-    ["Get", "Head", "List"].iter().any(|verb| operation.starts_with(verb))
+/// Whether an operation is read-only, judging by its name.
+pub(super) fn is_read_only(operation: &str) -> bool {
+    ["Get", "Head", "List"].iter().any(|prefix| operation.starts_with(prefix))
 }
 
-/// What an upload needs besides, for what its headers say about the new object.
-pub(super) fn besides(action: &str, headers: &HeaderMap) -> impl Iterator<Item = &'static str> {
-    let writes = action == "s3:PutObject";
-    let besides = [
+/// The additional actions that an upload's tagging and Object Lock headers require.
+pub(super) fn implied_actions(action: &str, headers: &HeaderMap) -> impl Iterator<Item = &'static str> {
+    let is_upload = action == "s3:PutObject";
+    let header_actions = [
         ("x-amz-tagging", "s3:PutObjectTagging"),
         ("x-amz-object-lock-mode", "s3:PutObjectRetention"),
         ("x-amz-object-lock-legal-hold", "s3:PutObjectLegalHold"),
     ];
-    besides
+    header_actions
         .into_iter()
-        .filter(move |(header, _)| writes && headers.contains_key(*header))
+        .filter(move |(header, _)| is_upload && headers.contains_key(*header))
         .map(|(_, action)| action)
 }
 
-/// Whether it is about the policy, which nothing in a policy can keep its owners from.
-pub(super) fn is_on_policy(action: &str) -> bool {
+/// Whether the action manages the bucket policy. No policy can deny these to the bucket's owner.
+pub(super) fn manages_policy(action: &str) -> bool {
     matches!(
         action,
         "s3:GetBucketPolicy" | "s3:GetBucketPolicyStatus" | "s3:PutBucketPolicy" | "s3:DeleteBucketPolicy"
     )
 }
 
-/// Whether AWS lets a policy ask for the tags that the object has.
-pub(super) fn has_tags(action: &str) -> bool {
+/// Whether AWS supports `s3:ExistingObjectTag` conditions for the action.
+pub(super) fn supports_existing_tags(action: &str) -> bool {
     matches!(
         action,
         "s3:GetObject"

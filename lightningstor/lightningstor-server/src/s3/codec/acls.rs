@@ -13,13 +13,13 @@ use s3s::{
     },
 };
 
-use super::{Answer, Codec, admitted, invalid, nothing, versions};
+use super::{Codec, OperationResult, authorized_bucket, invalid, not_configured, versions};
 use crate::{
     acl::{Acl, GRANT_HEADERS, GROUPS, Grant, Ownership},
     metadata::records::BucketRecord,
     objects::ObjectError,
     s3::{
-        access::{Asked, denied, has_grants},
+        access::{RequestInfo, denied, has_grants},
         failure::bad_request,
     },
 };
@@ -37,8 +37,8 @@ pub(super) fn owner(project: &str) -> Owner {
     Owner { id: Some(project.to_owned()), display_name: Some(project.to_owned()) }
 }
 
-fn parse_ownership(given: &ObjectOwnership) -> Option<Option<Ownership>> {
-    OWNERSHIPS.into_iter().find(|(name, _)| *name == given.as_str()).map(|(_, ownership)| ownership)
+fn parse_ownership(input: &ObjectOwnership) -> Option<Option<Ownership>> {
+    OWNERSHIPS.into_iter().find(|(name, _)| *name == input.as_str()).map(|(_, ownership)| ownership)
 }
 
 /// `kind` is the grantee's type as headers name it.
@@ -63,7 +63,7 @@ fn with_grants(owner: &str, grants: Vec<Grant>) -> S3Result<Acl> {
     Ok(Acl { owner: owner.to_owned(), grants })
 }
 
-fn of_headers(headers: &HeaderMap, owner: &str, bucket_owner: &str) -> S3Result<Option<Acl>> {
+fn acl_from_headers(headers: &HeaderMap, owner: &str, bucket_owner: &str) -> S3Result<Option<Acl>> {
     let mut grants = Vec::new();
     for (name, permission) in GRANT_HEADERS {
         for item in headers.get_all(name).iter().flat_map(|list| list.to_str().unwrap_or_default().split(','))
@@ -85,17 +85,22 @@ fn of_headers(headers: &HeaderMap, owner: &str, bucket_owner: &str) -> S3Result<
     }
 }
 
-fn of_document(document: &AccessControlPolicy, owner: &str) -> S3Result<Acl> {
-    if document.owner.as_ref().and_then(|named| named.id.as_deref()).is_some_and(|id| id != owner) {
+fn acl_from_document(document: &AccessControlPolicy, owner: &str) -> S3Result<Acl> {
+    if document
+        .owner
+        .as_ref()
+        .and_then(|document_owner| document_owner.id.as_deref())
+        .is_some_and(|id| id != owner)
+    {
         return Err(denied());
     }
-    let parse = |given: &dto::Grant| {
-        let permission = given
+    let parse = |input: &dto::Grant| {
+        let permission = input
             .permission
             .as_ref()
             .map(dto::Permission::as_str)
-            .filter(|given| GRANT_HEADERS.iter().any(|(_, known)| known == given));
-        let (grantee, permission) = given
+            .filter(|input| GRANT_HEADERS.iter().any(|(_, known)| known == input));
+        let (grantee, permission) = input
             .grantee
             .as_ref()
             .zip(permission)
@@ -118,33 +123,33 @@ fn replacement(
     bucket: &BucketRecord,
 ) -> S3Result<Acl> {
     bucket.ownership.ok_or(ObjectError::AclsDisabled)?;
-    match (of_headers(headers, owner, &bucket.project)?, document) {
+    match (acl_from_headers(headers, owner, &bucket.project)?, document) {
         (Some(acl), None) => Ok(acl),
-        (None, Some(document)) => of_document(document, owner),
+        (None, Some(document)) => acl_from_document(document, owner),
         (Some(_), Some(_)) => Err(S3Error::new(S3ErrorCode::UnexpectedContent)),
         (None, None) => Err(S3Error::new(S3ErrorCode::MissingSecurityHeader)),
     }
 }
 
 /// The ACL to store with a new object. An anonymous upload belongs to the bucket's project.
-pub(super) fn of_upload(asked: &Asked<'_>, bucket: &BucketRecord) -> S3Result<Option<Acl>> {
+pub(super) fn for_upload(request_info: &RequestInfo<'_>, bucket: &BucketRecord) -> S3Result<Option<Acl>> {
     let owner = match bucket.ownership {
-        None if has_grants(asked.headers) => return Err(ObjectError::AclsDisabled.into()),
+        None if has_grants(request_info.headers) => return Err(ObjectError::AclsDisabled.into()),
         None => return Ok(None),
         Some(Ownership::BucketOwnerPreferred)
-            if asked.headers.get(CANNED).is_some_and(|name| name == "bucket-owner-full-control") =>
+            if request_info.headers.get(CANNED).is_some_and(|name| name == "bucket-owner-full-control") =>
         {
             &bucket.project
         }
-        Some(_) => asked.identity.project().unwrap_or(&bucket.project),
+        Some(_) => request_info.identity.project().unwrap_or(&bucket.project),
     };
-    Ok(bucket.accept_acl(
-        of_headers(asked.headers, owner, &bucket.project)?.unwrap_or_else(|| Acl::private(owner)),
-    )?)
+    let requested = acl_from_headers(request_info.headers, owner, &bucket.project)?;
+    let acl = requested.unwrap_or_else(|| Acl::private(owner));
+    Ok(bucket.accept_acl(acl)?)
 }
 
 /// The ownership and the ACL of a new bucket, which always blocks public access.
-pub(super) fn of_new_bucket(
+pub(super) fn new_bucket_settings(
     headers: &HeaderMap,
     ownership: Option<&ObjectOwnership>,
     project: &str,
@@ -152,7 +157,7 @@ pub(super) fn of_new_bucket(
     let ownership = ownership
         .map_or(Some(None), parse_ownership)
         .ok_or_else(|| invalid("Invalid x-amz-object-ownership header"))?;
-    let acl = of_headers(headers, project, project)?.filter(|acl| *acl != Acl::private(project));
+    let acl = acl_from_headers(headers, project, project)?.filter(|acl| *acl != Acl::private(project));
     match &acl {
         Some(_) if ownership.is_none() => Err(bad_request(
             "InvalidBucketAclWithObjectOwnership",
@@ -165,11 +170,11 @@ pub(super) fn of_new_bucket(
     }
 }
 
-/// The ACL that is in effect.
-fn shown(acl: Option<&Acl>, bucket: &BucketRecord) -> (Option<Owner>, Option<Vec<dto::Grant>>) {
+/// Converts the effective ACL to its response form.
+fn acl_to_dto(acl: Option<&Acl>, bucket: &BucketRecord) -> (Option<Owner>, Option<Vec<dto::Grant>>) {
     let mut acl = bucket.ownership.and(acl).cloned().unwrap_or_else(|| Acl::private(&bucket.project));
     acl.grants.retain(|grant| !(grant.is_public() && bucket.public_access.ignores_acls()));
-    let shown = |Grant { grantee, permission }| {
+    let grant_to_dto = |Grant { grantee, permission }| {
         let (kind, id, uri) = if GROUPS.contains(&grantee.as_str()) {
             (Type::GROUP, None, Some(grantee))
         } else {
@@ -184,16 +189,16 @@ fn shown(acl: Option<&Acl>, bucket: &BucketRecord) -> (Option<Owner>, Option<Vec
         };
         dto::Grant { grantee: Some(grantee), permission: Some(permission.into()) }
     };
-    (Some(owner(&acl.owner)), Some(acl.grants.into_iter().map(shown).collect()))
+    (Some(owner(&acl.owner)), Some(acl.grants.into_iter().map(grant_to_dto).collect()))
 }
 
 pub(super) async fn get_bucket_ownership_controls(
     _codec: &Codec,
     request: S3Request<GetBucketOwnershipControlsInput>,
-) -> Answer<GetBucketOwnershipControlsOutput> {
-    let record = admitted(&request)?.record;
+) -> OperationResult<GetBucketOwnershipControlsOutput> {
+    let record = authorized_bucket(&request)?.record;
     if record.hides_ownership {
-        return nothing(S3ErrorCode::OwnershipControlsNotFoundError);
+        return not_configured(S3ErrorCode::OwnershipControlsNotFoundError);
     }
     let current = OWNERSHIPS.into_iter().filter(|(_, ownership)| *ownership == record.ownership);
     let rules = current
@@ -207,38 +212,42 @@ pub(super) async fn get_bucket_ownership_controls(
 pub(super) async fn put_bucket_ownership_controls(
     codec: &Codec,
     request: S3Request<PutBucketOwnershipControlsInput>,
-) -> Answer<PutBucketOwnershipControlsOutput> {
+) -> OperationResult<PutBucketOwnershipControlsOutput> {
     let ownership = match &request.input.ownership_controls.rules[..] {
         [rule] => parse_ownership(&rule.object_ownership),
         _ => None,
     };
     let ownership = ownership.ok_or_else(|| S3Error::new(S3ErrorCode::MalformedXML))?;
-    codec.objects.try_configure(&admitted(&request)?, |record| record.set_ownership(ownership)).await?;
+    codec
+        .objects
+        .try_configure(&authorized_bucket(&request)?, |record| record.set_ownership(ownership))
+        .await?;
     Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
 }
 
 pub(super) async fn delete_bucket_ownership_controls(
     codec: &Codec,
     request: S3Request<DeleteBucketOwnershipControlsInput>,
-) -> Answer<DeleteBucketOwnershipControlsOutput> {
-    codec.objects.configure(&admitted(&request)?, |record| record.hides_ownership = true).await?;
+) -> OperationResult<DeleteBucketOwnershipControlsOutput> {
+    codec.objects.configure(&authorized_bucket(&request)?, |record| record.hides_ownership = true).await?;
     Ok(S3Response::new(DeleteBucketOwnershipControlsOutput {}))
 }
 
 pub(super) async fn get_bucket_acl(
     _codec: &Codec,
     request: S3Request<GetBucketAclInput>,
-) -> Answer<GetBucketAclOutput> {
-    let record = admitted(&request)?.record;
-    let (owner, grants) = shown(record.acl.as_ref(), &record);
+) -> OperationResult<GetBucketAclOutput> {
+    let record = authorized_bucket(&request)?.record;
+    let (owner, grants) = acl_to_dto(record.acl.as_ref(), &record);
     Ok(S3Response::new(GetBucketAclOutput { owner, grants }))
 }
 
 pub(super) async fn put_bucket_acl(
     codec: &Codec,
     request: S3Request<PutBucketAclInput>,
-) -> Answer<PutBucketAclOutput> {
-    let (bucket, document) = (admitted(&request)?, request.input.access_control_policy.as_ref());
+) -> OperationResult<PutBucketAclOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let document = request.input.access_control_policy.as_ref();
     let acl = replacement(&request.headers, document, &bucket.record.project, &bucket.record)?;
     let change = |record: &mut BucketRecord| {
         record.acl = record.accept_acl(acl.clone())?;
@@ -251,23 +260,25 @@ pub(super) async fn put_bucket_acl(
 pub(super) async fn get_object_acl(
     codec: &Codec,
     request: S3Request<GetObjectAclInput>,
-) -> Answer<GetObjectAclOutput> {
-    let (bucket, key, version) =
-        (admitted(&request)?, &request.input.key, request.input.version_id.as_deref());
+) -> OperationResult<GetObjectAclOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let key = &request.input.key;
+    let version = request.input.version_id.as_deref();
     let head = versions::head(&codec.objects, &bucket, key, version).await?;
-    codec.access.confirm(&request, &bucket, ("GetObjectAcl", key, version), &head).await?;
-    let (owner, grants) = shown(head.details.acl.as_ref(), &bucket.record);
+    codec.access.reauthorize(&request, &bucket, ("GetObjectAcl", key, version), &head).await?;
+    let (owner, grants) = acl_to_dto(head.details.acl.as_ref(), &bucket.record);
     Ok(S3Response::new(GetObjectAclOutput { owner, grants, ..GetObjectAclOutput::default() }))
 }
 
 pub(super) async fn put_object_acl(
     codec: &Codec,
     request: S3Request<PutObjectAclInput>,
-) -> Answer<PutObjectAclOutput> {
-    let (bucket, key, version) =
-        (admitted(&request)?, &request.input.key, request.input.version_id.as_deref());
+) -> OperationResult<PutObjectAclOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let key = &request.input.key;
+    let version = request.input.version_id.as_deref();
     let head = versions::head(&codec.objects, &bucket, key, version).await?;
-    codec.access.confirm(&request, &bucket, ("PutObjectAcl", key, version), &head).await?;
+    codec.access.reauthorize(&request, &bucket, ("PutObjectAcl", key, version), &head).await?;
     let owner = head.details.acl.as_ref().map_or(&bucket.record.project, |acl| &acl.owner);
     let acl =
         replacement(&request.headers, request.input.access_control_policy.as_ref(), owner, &bucket.record)?;

@@ -1,4 +1,4 @@
-//! Checksums of objects, as S3's answers have them.
+//! Object checksums in S3 responses.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use s3s::dto::{
@@ -6,17 +6,18 @@ use s3s::dto::{
     CopyPartResult, GetObjectOutput, HeadObjectOutput, ObjectPart, Part, PutObjectOutput, UploadPartOutput,
 };
 
-use crate::metadata::head::{ChecksumKind, Head, Listed};
+use crate::metadata::head::{ChecksumKind, Head, HeadSummary};
 
-/// A checksum as S3's answers have it.
+/// A checksum in the form that S3 responses use.
 pub(super) struct Checksums {
     kind: ChecksumKind,
     value: String,
     /// `FULL_OBJECT` or `COMPOSITE`.
-    covers: &'static str,
+    checksum_type: &'static str,
 }
 
-macro_rules! tell {
+/// Defines a method that writes the checksum into the matching field of an output type.
+macro_rules! setter {
     ($name:ident, $output:ty $(, $checksum_type:ident)?) => {
         pub(super) fn $name(self, output: &mut $output) {
             let field = match self.kind {
@@ -28,52 +29,55 @@ macro_rules! tell {
                 ChecksumKind::Sha256 => &mut output.checksum_sha256,
             };
             *field = Some(self.value);
-            $(output.$checksum_type = Some(ChecksumType::from_static(self.covers));)?
+            $(output.$checksum_type = Some(ChecksumType::from_static(self.checksum_type));)?
         }
     };
 }
 
 impl Checksums {
-    /// Of data that has come in one piece.
-    pub(super) fn of(kind: ChecksumKind, value: &[u8]) -> Self {
-        Self { kind, value: STANDARD.encode(value), covers: ChecksumType::FULL_OBJECT }
+    /// A full-object checksum.
+    pub(super) fn new(kind: ChecksumKind, value: &[u8]) -> Self {
+        Self { kind, value: STANDARD.encode(value), checksum_type: ChecksumType::FULL_OBJECT }
     }
 
-    /// Of one part of a completed upload.
-    pub(super) fn of_part(head: &Head, number: i32) -> Option<Self> {
-        Some(Self { value: STANDARD.encode(head.part_checksum(number)?), ..Self::of_head(head) })
+    /// The checksum of one part of a completed multipart upload.
+    pub(super) fn for_part(head: &Head, number: i32) -> Option<Self> {
+        Some(Self { value: STANDARD.encode(head.part_checksum(number)?), ..Self::from_head(head) })
     }
 
-    /// Of what a request reads: a part or the whole object. Other ranges have none.
-    pub(super) fn of_read(head: &Head, part: Option<i32>, is_whole: bool) -> Option<Self> {
-        part.and_then(|number| Self::of_part(head, number)).or_else(|| is_whole.then(|| Self::of_head(head)))
+    /// The checksum for a read of one part or of the whole object. Other ranges have no checksum.
+    pub(super) fn for_read(head: &Head, part: Option<i32>, is_whole: bool) -> Option<Self> {
+        part.and_then(|number| Self::for_part(head, number))
+            .or_else(|| is_whole.then(|| Self::from_head(head)))
     }
 
-    pub(super) fn of_head(head: &Head) -> Self {
-        let whole = Self::of(head.listed.checksum(), &head.details.checksum);
-        if !head.listed.is_composite {
+    pub(super) fn from_head(head: &Head) -> Self {
+        let whole = Self::new(head.summary.checksum(), &head.details.checksum);
+        if !head.summary.is_composite {
             return whole;
         }
-        let value = format!("{}-{}", whole.value, head.listed.parts);
-        Self { value, covers: ChecksumType::COMPOSITE, ..whole }
+        let value = format!("{}-{}", whole.value, head.summary.parts);
+        Self { value, checksum_type: ChecksumType::COMPOSITE, ..whole }
     }
 
-    tell!(tell_put, PutObjectOutput, checksum_type);
-    tell!(tell_get, GetObjectOutput, checksum_type);
-    tell!(tell_head, HeadObjectOutput, checksum_type);
-    tell!(tell_completed, CompleteMultipartUploadOutput, checksum_type);
-    tell!(tell_uploaded, UploadPartOutput);
-    tell!(tell_part, Part);
-    tell!(tell_object_part, ObjectPart);
-    tell!(tell_copied, CopyObjectResult, checksum_type);
-    tell!(tell_copied_part, CopyPartResult);
-    tell!(tell_attributes, Checksum, checksum_type);
+    setter!(set_on_put, PutObjectOutput, checksum_type);
+    setter!(set_on_get, GetObjectOutput, checksum_type);
+    setter!(set_on_head, HeadObjectOutput, checksum_type);
+    setter!(set_on_complete_upload, CompleteMultipartUploadOutput, checksum_type);
+    setter!(set_on_upload_part, UploadPartOutput);
+    setter!(set_on_part, Part);
+    setter!(set_on_object_part, ObjectPart);
+    setter!(set_on_copy, CopyObjectResult, checksum_type);
+    setter!(set_on_copy_part, CopyPartResult);
+    setter!(set_on_attributes, Checksum, checksum_type);
 }
 
-/// Which checksum an object has, as lists tell it.
-pub(super) fn checksum_told(listed: &Listed) -> (Option<Vec<ChecksumAlgorithm>>, Option<ChecksumType>) {
+/// An object's checksum algorithm and type, as listings report them.
+pub(super) fn checksum_algorithm_and_type(
+    listed: &HeadSummary,
+) -> (Option<Vec<ChecksumAlgorithm>>, Option<ChecksumType>) {
     let kind = Some(listed.checksum()).filter(|kind| *kind != ChecksumKind::None);
-    let covers = if listed.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
+    let checksum_type = if listed.is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT };
     let algorithms = kind.map(|kind| vec![ChecksumAlgorithm::from_static(kind.name())]);
-    (algorithms, kind.map(|_| ChecksumType::from_static(covers)))
+    (algorithms, kind.map(|_| ChecksumType::from_static(checksum_type)))
 }

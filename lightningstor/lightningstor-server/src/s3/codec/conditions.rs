@@ -1,4 +1,4 @@
-//! Conditions under which an object is read (RFC 9110 §13).
+//! Conditional reads (RFC 9110 §13).
 
 use http::{HeaderMap, StatusCode, header::IF_RANGE};
 use s3s::{
@@ -6,10 +6,10 @@ use s3s::{
     dto::{ETag, ETagCondition, Timestamp},
 };
 
-use super::times::{last_modified, modified};
-use crate::metadata::head::Listed;
+use super::times::{last_modified, last_modified_header};
+use crate::metadata::head::HeadSummary;
 
-/// The conditions of a request that reads.
+/// The preconditions of a read request.
 pub(super) struct Conditions<'a> {
     pub(super) if_match: Option<&'a ETagCondition>,
     pub(super) if_none_match: Option<&'a ETagCondition>,
@@ -18,14 +18,15 @@ pub(super) struct Conditions<'a> {
 }
 
 impl Conditions<'_> {
-    /// In the order of RFC 9110 §13.2.2. Headers tell time in seconds.
-    pub(super) fn check(&self, listed: &Listed) -> S3Result {
-        let is = |condition: &ETagCondition| match condition {
+    /// Evaluates the preconditions in the order of RFC 9110 §13.2.2. HTTP dates have a resolution of one
+    /// second.
+    pub(super) fn check(&self, listed: &HeadSummary) -> S3Result {
+        let matches_etag = |condition: &ETagCondition| match condition {
             ETagCondition::Any => true,
-            ETagCondition::ETag(wanted) => listed.has_etag(wanted.value()),
+            ETagCondition::ETag(expected) => listed.has_etag(expected.value()),
         };
         let failed = match (self.if_match, self.unmodified_since) {
-            (Some(wanted), _) => !is(wanted),
+            (Some(expected), _) => !matches_etag(expected),
             (None, Some(since)) => last_modified(listed) > *since,
             (None, None) => false,
         };
@@ -33,22 +34,23 @@ impl Conditions<'_> {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
         let is_unchanged = match (self.if_none_match, self.modified_since) {
-            (Some(known), _) => is(known),
+            (Some(cached), _) => matches_etag(cached),
             (None, Some(since)) => last_modified(listed) <= *since,
             (None, None) => false,
         };
         if !is_unchanged {
             return Ok(());
         }
-        let mut unchanged = S3Error::new(S3ErrorCode::NotModified);
-        unchanged.set_status_code(StatusCode::NOT_MODIFIED);
-        Err(unchanged)
+        let mut not_modified = S3Error::new(S3ErrorCode::NotModified);
+        not_modified.set_status_code(StatusCode::NOT_MODIFIED);
+        Err(not_modified)
     }
 }
 
-/// Whether a client may go on with a part of an object of which it has another one (RFC 9110 §13.1.5). If not, it gets all of it.
-pub(super) fn may_go_on(asked: &HeaderMap, listed: &Listed) -> bool {
-    let Some(known) = asked.get(IF_RANGE) else { return true };
+/// Whether `If-Range` is absent or matches the object (RFC 9110 §13.1.5). If not, the whole object is sent
+/// instead of the range.
+pub(super) fn if_range_matches(request_headers: &HeaderMap, listed: &HeadSummary) -> bool {
+    let Some(validator) = request_headers.get(IF_RANGE) else { return true };
     let etag = ETag::Strong(listed.etag()).to_http_header().ok();
-    etag.as_ref() == Some(known) || modified(listed).as_ref() == Some(known)
+    etag.as_ref() == Some(validator) || last_modified_header(listed).as_ref() == Some(validator)
 }

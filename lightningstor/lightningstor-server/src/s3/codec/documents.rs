@@ -1,4 +1,5 @@
-//! Documents that AWS writes otherwise than the codec can. The codec writes its own, and this one takes its place.
+//! XML response bodies that `s3s` cannot serialize the way AWS does. They replace the body that `s3s`
+//! produces.
 
 use http::Response;
 use s3s::{
@@ -6,41 +7,42 @@ use s3s::{
     xml::{SerResult, SerializeContent, Serializer},
 };
 
-use super::Answer;
+use super::OperationResult;
 
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// What an answer has instead of the codec's document. It travels in the answer's extensions.
+/// A replacement response body, carried in the response's extensions.
 #[derive(Debug, Clone)]
 pub(in crate::s3) struct Document(Vec<u8>);
 
-/// Who writes what the codec cannot.
+/// The XML serializer for additional elements.
 pub(super) type Writer<'a> = Serializer<&'a mut Vec<u8>>;
 
 impl Document {
-    /// Puts the document of an answer into its place, if there is one.
-    pub(in crate::s3) fn take_place(answer: &mut Response<s3s::Body>) {
-        if let Some(Self(text)) = answer.extensions_mut().remove() {
-            *answer.body_mut() = s3s::Body::from(text);
+    /// Replaces the response's body if its extensions hold a document.
+    pub(in crate::s3) fn replace_body(response: &mut Response<s3s::Body>) {
+        if let Some(Self(text)) = response.extensions_mut().remove() {
+            *response.body_mut() = s3s::Body::from(text);
         }
     }
 }
 
-/// An answer whose document is called `name`. It has all that the codec would write of `output`, and behind that what `own` writes.
-pub(super) fn answer<T: SerializeContent>(
+/// Builds a response with the root element `name`, which contains the serialized `output` followed by the
+/// elements from `write_extra`.
+pub(super) fn xml_response<T: SerializeContent>(
     name: &str,
     output: T,
-    own: impl FnOnce(&mut Writer<'_>) -> SerResult,
-) -> Answer<T> {
+    write_extra: impl FnOnce(&mut Writer<'_>) -> SerResult,
+) -> OperationResult<T> {
     let mut text = Vec::new();
     let mut writer = Serializer::new(&mut text);
     let content = |writer: &mut Writer<'_>| {
         output.serialize_content(writer)?;
-        own(writer)
+        write_extra(writer)
     };
-    let written = writer.decl().and_then(|()| writer.element_with_ns(name, NAMESPACE, content));
-    written.map_err(S3Error::internal_error)?;
-    let mut answer = S3Response::new(output);
-    answer.extensions.insert(Document(text));
-    Ok(answer)
+    let result = writer.decl().and_then(|()| writer.element_with_ns(name, NAMESPACE, content));
+    result.map_err(S3Error::internal_error)?;
+    let mut response = S3Response::new(output);
+    response.extensions.insert(Document(text));
+    Ok(response)
 }

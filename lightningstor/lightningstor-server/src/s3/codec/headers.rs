@@ -1,4 +1,5 @@
-//! Headers of an upload: those that are kept with the object, and those that ask for what is not done yet.
+//! Upload headers: collects those that are stored with the object, and rejects those that request
+//! unimplemented features.
 
 use http::{
     HeaderMap,
@@ -16,34 +17,34 @@ use crate::{
     catalog::Bucket,
     clock,
     metadata::head::{Details, HeaderField, STORAGE_CLASS, TAGS, VersionId},
-    s3::access::{Asked, denied},
+    s3::access::{RequestInfo, denied},
     tags::{self, Tags},
 };
 
-/// Headers that come back as they were given.
-pub(super) const KEPT: [HeaderName; 6] =
+/// Standard headers that are stored and returned unchanged.
+pub(super) const STORED_HEADERS: [HeaderName; 6] =
     [CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_ENCODING, CONTENT_LANGUAGE, CONTENT_TYPE, EXPIRES];
-const OWN_PREFIX: &str = "x-amz-meta-";
-/// What names and values of a person's own headers may have together, as with AWS.
-const OWN_BYTES_MAX: usize = 2 << 10;
+const USER_METADATA_PREFIX: &str = "x-amz-meta-";
+/// The maximum total size of user metadata names and values, as in AWS.
+const USER_METADATA_BYTES_MAX: usize = 2 << 10;
 
 /// Whether a header of an upload is stored with the object.
 pub(in crate::s3) fn is_stored_header(name: &HeaderName) -> bool {
-    name.as_str().starts_with(OWN_PREFIX) || KEPT.contains(name)
+    name.as_str().starts_with(USER_METADATA_PREFIX) || STORED_HEADERS.contains(name)
 }
 
-/// What the headers of an upload say about the object, which is to be in this bucket.
-pub(super) fn about<T>(request: &S3Request<T>, bucket: &Bucket) -> S3Result<Details> {
-    let asked = Asked::of(request);
-    unsupported_feature(&[(
-        "x-amz-website-redirect-location",
-        asked.headers.get("x-amz-website-redirect-location").is_some_and(|to| !to.is_empty()),
-    )])?;
-    let (mut headers, lock) = (kept(asked.headers)?, locks::of_headers(asked.headers)?);
-    lock.map_or(Ok(()), |_| locks::needs_locks(bucket))?;
-    headers.extend(storage_class(asked.headers)?);
-    headers.extend(import_fields(&asked, bucket)?);
-    Ok(Details { headers, lock, acl: acls::of_upload(&asked, &bucket.record)?, ..Details::default() })
+/// Builds an object's details from the headers of an upload to `bucket`.
+pub(super) fn object_details<T>(request: &S3Request<T>, bucket: &Bucket) -> S3Result<Details> {
+    let context = RequestInfo::from_request(request);
+    let redirect = context.headers.get("x-amz-website-redirect-location");
+    let has_redirect = redirect.is_some_and(|location| !location.is_empty());
+    unsupported_feature(&[("x-amz-website-redirect-location", has_redirect)])?;
+    let mut headers = stored_fields(context.headers)?;
+    let lock = locks::from_headers(context.headers)?;
+    lock.map_or(Ok(()), |_| locks::require_object_lock(bucket))?;
+    headers.extend(storage_class(context.headers)?);
+    headers.extend(import_fields(&context, bucket)?);
+    Ok(Details { headers, lock, acl: acls::for_upload(&context, &bucket.record)?, ..Details::default() })
 }
 
 fn storage_class(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {
@@ -64,10 +65,10 @@ fn storage_class(headers: &HeaderMap) -> S3Result<Option<HeaderField>> {
     }
 }
 
-/// The time and the version ID that an imported object had, as numbers. Backdating makes lifecycle rules delete sooner, so it is
-/// only for unscoped keys of the bucket's project.
-fn import_fields(asked: &Asked<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField>> {
-    let text = |name: &str| asked.headers.get(name).and_then(|value| value.to_str().ok());
+/// The time and the version ID that an imported object had, as numbers. Backdating makes lifecycle rules
+/// delete sooner, so it is only for unscoped keys of the bucket's project.
+fn import_fields(context: &RequestInfo<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField>> {
+    let text = |name: &str| context.headers.get(name).and_then(|value| value.to_str().ok());
     let mut fields = Vec::new();
     if let Some(modified) = text(SOURCE_MODIFIED) {
         let modified = OffsetDateTime::parse(modified, &Rfc3339)
@@ -76,9 +77,9 @@ fn import_fields(asked: &Asked<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField
         fields.push((SOURCE_MODIFIED, unix_ms.min(clock::unix_ms())));
     }
     if let Some(version) = bucket.record.versioning.and_then(|_| text(SOURCE_VERSION)) {
-        fields.push((SOURCE_VERSION, VersionId::requested(version).nonce()));
+        fields.push((SOURCE_VERSION, VersionId::from_request(version).nonce()));
     }
-    let may_import = asked
+    let may_import = context
         .identity
         .signature()
         .is_some_and(|key| key.scope.is_none() && key.owner.project == bucket.record.project);
@@ -91,40 +92,41 @@ fn import_fields(asked: &Asked<'_>, bucket: &Bucket) -> S3Result<Vec<HeaderField
         .collect())
 }
 
-/// Tags that the headers of an upload give to the object.
+/// Parses the tagging header of an upload. Returns no tags if it is missing or invalid.
 pub(super) fn tags(headers: &HeaderMap) -> Tags {
-    let given = headers.get(TAGS).and_then(|given| tags::parse(given.to_str().ok()?).ok());
-    given.unwrap_or_default()
+    let parsed = headers.get(TAGS).and_then(|value| tags::parse(value.to_str().ok()?).ok());
+    parsed.unwrap_or_default()
 }
 
-/// Headers that are kept with an object.
-pub(super) fn kept(headers: &HeaderMap) -> S3Result<Vec<HeaderField>> {
-    let (mut kept, mut own_bytes): (Vec<HeaderField>, usize) = (Vec::new(), 0);
+/// Validates and collects the headers that are stored with an object.
+pub(super) fn stored_fields(headers: &HeaderMap) -> S3Result<Vec<HeaderField>> {
+    let mut fields: Vec<HeaderField> = Vec::new();
+    let mut metadata_bytes: usize = 0;
     for (name, value) in headers {
-        let is_own = name.as_str().starts_with(OWN_PREFIX);
-        if !is_own && !KEPT.contains(name) && name.as_str() != TAGS {
+        let is_user_metadata = name.as_str().starts_with(USER_METADATA_PREFIX);
+        if !is_user_metadata && !STORED_HEADERS.contains(name) && name.as_str() != TAGS {
             continue;
         }
         let value = std::str::from_utf8(value.as_bytes()).map_err(|_bytes| {
-            let words = format!("{name} is not UTF-8");
-            S3Error::with_message(S3ErrorCode::InvalidArgument, words)
+            let message = format!("{name} is not UTF-8");
+            S3Error::with_message(S3ErrorCode::InvalidArgument, message)
         })?;
-        if is_own {
-            own_bytes += name.as_str().len() - OWN_PREFIX.len() + value.len();
+        if is_user_metadata {
+            metadata_bytes += name.as_str().len() - USER_METADATA_PREFIX.len() + value.len();
         }
-        match kept.iter_mut().find(|field| field.name == name.as_str()) {
-            // One header in several lines (RFC 9110 §5.3).
+        match fields.iter_mut().find(|field| field.name == name.as_str()) {
+            // Combine repeated header lines (RFC 9110 §5.3).
             Some(field) => field.value = format!("{},{value}", field.value),
-            None => kept.push(HeaderField { name: name.as_str().to_owned(), value: value.to_owned() }),
+            None => fields.push(HeaderField { name: name.as_str().to_owned(), value: value.to_owned() }),
         }
     }
-    if own_bytes > OWN_BYTES_MAX {
+    if metadata_bytes > USER_METADATA_BYTES_MAX {
         return Err(S3Error::new(S3ErrorCode::MetadataTooLarge));
     }
-    if let Some(field) = kept.iter().find(|field| field.name == TAGS) {
-        tags::check(&tags::parse(&field.value)?, tags::OF_OBJECT_MAX)?;
+    if let Some(field) = fields.iter().find(|field| field.name == TAGS) {
+        tags::check(&tags::parse(&field.value)?, tags::OBJECT_TAGS_MAX)?;
     }
-    Ok(kept)
+    Ok(fields)
 }
 
 #[cfg(test)]
@@ -134,28 +136,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_of_people_is_kept_as_it_is() {
+    fn user_metadata_is_stored_verbatim() {
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-meta-Name", HeaderValue::from_bytes("Müller, é".as_bytes()).unwrap());
         headers.append("x-amz-meta-two", HeaderValue::from_static("1"));
         headers.append("x-amz-meta-two", HeaderValue::from_static("2"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         headers.insert("host", HeaderValue::from_static("h"));
-        let kept = kept(&headers).unwrap();
-        let mut kept: Vec<_> = kept.iter().map(|field| (field.name.as_str(), field.value.as_str())).collect();
-        kept.sort_unstable();
-        let wanted = [
+        let fields = stored_fields(&headers).unwrap();
+        let mut fields: Vec<_> =
+            fields.iter().map(|field| (field.name.as_str(), field.value.as_str())).collect();
+        fields.sort_unstable();
+        let expected = [
             ("content-type", "text/plain; charset=utf-8"),
             ("x-amz-meta-name", "Müller, é"),
             ("x-amz-meta-two", "1,2"),
         ];
-        assert_eq!(kept, wanted);
+        assert_eq!(fields, expected);
     }
 
     #[test]
-    fn own_headers_are_bounded() {
+    fn oversized_user_metadata_is_rejected() {
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-meta-a", HeaderValue::from_str(&"x".repeat(2 << 10)).unwrap());
-        assert_eq!(kept(&headers).unwrap_err().code(), &S3ErrorCode::MetadataTooLarge);
+        assert_eq!(stored_fields(&headers).unwrap_err().code(), &S3ErrorCode::MetadataTooLarge);
     }
 }

@@ -1,4 +1,4 @@
-//! Data that a request brings: taken in, and compared with what the request says of it.
+//! Receives a request body and verifies it against the declared digests.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -9,33 +9,33 @@ use s3s::{
 };
 
 use crate::{
-    data::Arrived,
-    digests::{Digests, Sum, kind_of},
+    data::ReceivedData,
+    digests::{ChecksumValue, Digests, checksum_kind},
     encryption::Sealer,
     metadata::head::ChecksumKind,
     objects::Objects,
     s3::payload::Outcome,
 };
 
-/// Largest data of one request.
+/// The maximum body size of one request.
 const BYTES_MAX: i64 = 5 << 30;
 
-/// What a request announces of its data.
+/// A request body with its declared length and digests.
 pub(super) struct Incoming {
     body: Option<StreamingBlob>,
     bytes: Option<i64>,
     md5: Option<Vec<u8>>,
-    stated: Option<Checksum>,
+    declared_checksum: Option<Checksum>,
 }
 
-/// A payload broke off; its checker knows why.
+/// The body stream failed. The payload verifier has the cause.
 #[derive(Debug, thiserror::Error)]
 #[error("the request body was interrupted")]
 struct Interrupted(#[source] s3s::StdError);
 
-macro_rules! stated {
+macro_rules! declared_checksum {
     ($input:expr) => {
-        stated([
+        single_checksum([
             (Algorithm::Crc32, &$input.checksum_crc32),
             (Algorithm::Crc32c, &$input.checksum_crc32c),
             (Algorithm::Crc64Nvme, &$input.checksum_crc64nvme),
@@ -51,8 +51,9 @@ macro_rules! incoming {
             type Error = S3Error;
 
             fn try_from(input: &mut $input) -> S3Result<Self> {
-                let (md5, stated) = (md5(input.content_md5.as_deref())?, stated!(input)?);
-                Ok(Self { body: input.body.take(), bytes: input.content_length, md5, stated })
+                let md5 = md5(input.content_md5.as_deref())?;
+                let declared_checksum = declared_checksum!(input)?;
+                Ok(Self { body: input.body.take(), bytes: input.content_length, md5, declared_checksum })
             }
         }
     };
@@ -61,40 +62,46 @@ macro_rules! incoming {
 incoming!(PutObjectInput);
 incoming!(UploadPartInput);
 
-/// The checksum by which the completion of an upload names a part.
-pub(super) fn checksum_of(part: &CompletedPart) -> S3Result<Option<Sum>> {
-    let stated = stated!(part)?;
-    Ok(stated.and_then(|stated| Some(Sum { kind: kind_of(stated.algorithm)?, value: stated.value })))
+/// The checksum that `CompleteMultipartUpload` declares for a part.
+pub(super) fn declared_part_checksum(part: &CompletedPart) -> S3Result<Option<ChecksumValue>> {
+    let declared = declared_checksum!(part)?;
+    Ok(declared.and_then(|declared| {
+        Some(ChecksumValue { kind: checksum_kind(declared.algorithm)?, value: declared.value })
+    }))
 }
 
-/// The checksum that an object should have once its upload is completed. That of the parts' checksums has their number behind it.
-pub(super) fn checksum_of_all(input: &CompleteMultipartUploadInput) -> S3Result<Option<Sum>> {
-    let value = |text: &Option<String>| Some(text.as_deref()?.split('-').next()?.to_owned());
-    checksum_of(&CompletedPart {
-        checksum_crc32: value(&input.checksum_crc32),
-        checksum_crc32c: value(&input.checksum_crc32c),
-        checksum_crc64nvme: value(&input.checksum_crc64nvme),
-        checksum_sha1: value(&input.checksum_sha1),
-        checksum_sha256: value(&input.checksum_sha256),
+/// The checksum that `CompleteMultipartUpload` declares for the whole object. The `-N` part count of a
+/// composite checksum is ignored.
+pub(super) fn declared_object_checksum(
+    input: &CompleteMultipartUploadInput,
+) -> S3Result<Option<ChecksumValue>> {
+    let strip_count = |text: &Option<String>| Some(text.as_deref()?.split('-').next()?.to_owned());
+    declared_part_checksum(&CompletedPart {
+        checksum_crc32: strip_count(&input.checksum_crc32),
+        checksum_crc32c: strip_count(&input.checksum_crc32c),
+        checksum_crc64nvme: strip_count(&input.checksum_crc64nvme),
+        checksum_sha1: strip_count(&input.checksum_sha1),
+        checksum_sha256: strip_count(&input.checksum_sha256),
         ..CompletedPart::default()
     })
 }
 
-fn stated(given: [(Algorithm, &Option<String>); 5]) -> S3Result<Option<Checksum>> {
-    let mut found = given.into_iter().filter_map(|(algorithm, value)| Some((algorithm, value.as_deref()?)));
-    let Some((algorithm, value)) = found.next() else { return Ok(None) };
-    if found.next().is_some() {
-        let words = "more than one checksum was given";
-        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
+fn single_checksum(fields: [(Algorithm, &Option<String>); 5]) -> S3Result<Option<Checksum>> {
+    let mut present =
+        fields.into_iter().filter_map(|(algorithm, value)| Some((algorithm, value.as_deref()?)));
+    let Some((algorithm, value)) = present.next() else { return Ok(None) };
+    if present.next().is_some() {
+        let message = "more than one checksum was given";
+        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
-    checksum(algorithm, value).map(Some)
+    parse_checksum(algorithm, value).map(Some)
 }
 
-/// The checksum that a header states.
-pub(super) fn checksum(algorithm: Algorithm, value: &str) -> S3Result<Checksum> {
+/// Parses the value of a checksum header.
+pub(super) fn parse_checksum(algorithm: Algorithm, value: &str) -> S3Result<Checksum> {
     algorithm.parse(value).ok_or_else(|| {
-        let words = format!("Value for {} header is invalid.", algorithm.header());
-        S3Error::with_message(S3ErrorCode::InvalidRequest, words)
+        let message = format!("Value for {} header is invalid.", algorithm.header());
+        S3Error::with_message(S3ErrorCode::InvalidRequest, message)
     })
 }
 
@@ -105,65 +112,68 @@ fn md5(text: Option<&str>) -> S3Result<Option<Vec<u8>>> {
 }
 
 impl Incoming {
-    /// Takes the data in. `kept` is the checksum that is kept with it, if not the one by which the client checks; that one must be
-    /// `wanted`, if anything is.
+    /// Stores and verifies the body. `stored_kind` is the checksum algorithm to store, by default the
+    /// client's. If `required_kind` is set, the client may not use another algorithm.
     pub(super) async fn receive(
         self,
         objects: &Objects,
         outcome: &Outcome,
-        kept: Option<ChecksumKind>,
-        wanted: Option<ChecksumKind>,
+        stored_kind: Option<ChecksumKind>,
+        required_kind: Option<ChecksumKind>,
         sealer: Option<Sealer>,
-    ) -> S3Result<Arrived> {
+    ) -> S3Result<ReceivedData> {
         if self.bytes.is_some_and(|bytes| bytes > BYTES_MAX) {
             return Err(S3Error::new(S3ErrorCode::EntityTooLarge));
         }
-        let chosen = self.stated.as_ref().map(|stated| stated.algorithm).or_else(|| outcome.trailer());
-        let chosen = chosen.map(|algorithm| {
-            let words = format!("{} is not implemented", algorithm.header());
-            kind_of(algorithm).ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, words))
+        let client_kind =
+            self.declared_checksum.as_ref().map(|declared| declared.algorithm).or_else(|| outcome.trailer());
+        let client_kind = client_kind.map(|algorithm| {
+            let message = format!("{} is not implemented", algorithm.header());
+            checksum_kind(algorithm)
+                .ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, message))
         });
-        let chosen = chosen.transpose()?;
-        if let (Some(wanted), Some(chosen)) = (wanted, chosen)
-            && wanted != chosen
+        let client_kind = client_kind.transpose()?;
+        if let (Some(required_kind), Some(client_kind)) = (required_kind, client_kind)
+            && required_kind != client_kind
         {
-            let words = format!(
+            let message = format!(
                 "the upload's checksum algorithm is {}, but this part uses {}",
-                wanted.name(),
-                chosen.name()
+                required_kind.name(),
+                client_kind.name()
             );
-            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
+            return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
         }
-        let sent = stream::iter(self.body).flatten().map_err(Interrupted).boxed();
-        let announced = self.bytes.and_then(|bytes| u64::try_from(bytes).ok());
-        let arrived = objects.receive(sent, announced, Digests::new(kept, chosen), sealer).await?;
+        let body = stream::iter(self.body).flatten().map_err(Interrupted).boxed();
+        let declared_bytes = self.bytes.and_then(|bytes| u64::try_from(bytes).ok());
+        let data =
+            objects.receive(body, declared_bytes, Digests::new(stored_kind, client_kind), sealer).await?;
         let trailers = outcome.received().into_iter().flat_map(|received| &received.checksums);
-        let stated = self.stated.iter().chain(trailers);
-        match check(&arrived, self.md5.as_deref(), stated) {
-            Ok(()) => Ok(arrived),
+        let declared = self.declared_checksum.iter().chain(trailers);
+        match verify_digests(&data, self.md5.as_deref(), declared) {
+            Ok(()) => Ok(data),
             Err(error) => {
-                objects.give_up(&arrived).await;
+                objects.discard(&data).await;
                 Err(error)
             }
         }
     }
 }
 
-/// Compares the data that has arrived with what the client announced.
-fn check<'a>(
-    arrived: &Arrived,
+/// Verifies the received data against the digests that the client declared.
+fn verify_digests<'a>(
+    data: &ReceivedData,
     md5: Option<&[u8]>,
-    mut stated: impl Iterator<Item = &'a Checksum>,
+    mut declared: impl Iterator<Item = &'a Checksum>,
 ) -> S3Result {
-    let wrong = |header: &str| {
-        let words = format!("the data does not match {header}");
-        Err(S3Error::with_message(S3ErrorCode::BadDigest, words))
+    let mismatch = |header: &str| {
+        let message = format!("the data does not match {header}");
+        Err(S3Error::with_message(S3ErrorCode::BadDigest, message))
     };
-    if md5.is_some_and(|md5| md5 != arrived.computed.md5) {
-        return wrong("content-md5");
+    if md5.is_some_and(|md5| md5 != data.digests.md5) {
+        return mismatch("content-md5");
     }
-    match stated.find(|stated| !arrived.computed.agrees_with(stated)) {
+    match declared.find(|declared| !data.digests.matches_checksum(declared)) {
         None => Ok(()),
-        Some(stated) => wrong(stated.algorithm.header()),
+        Some(declared) => mismatch(declared.algorithm.header()),
     }
 }

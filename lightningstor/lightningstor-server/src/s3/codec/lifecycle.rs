@@ -14,48 +14,50 @@ use s3s::{
 };
 use uuid::Uuid;
 
-use super::{Answer, Codec, admitted, nothing, tags, times::timestamp, unsupported_feature};
+use super::{
+    Codec, OperationResult, authorized_bucket, not_configured, tags, times::timestamp, unsupported_feature,
+};
 use crate::{
     clock::DAY_MS,
     lifecycle::{self, Expiry, Filter, Noncurrent, Rule},
     metadata::records::BucketRecord,
-    tags::OF_OBJECT_MAX,
+    tags::OBJECT_TAGS_MAX,
 };
 
-/// Of a rule's name, as with AWS.
+/// The maximum length of a rule ID, as in AWS.
 const ID_BYTES_MAX: usize = 255;
 
-fn given(configuration: Option<BucketLifecycleConfiguration>) -> S3Result<Vec<Rule>> {
+fn parse_configuration(configuration: Option<BucketLifecycleConfiguration>) -> S3Result<Vec<Rule>> {
     let rules = configuration.map(|configuration| configuration.rules).unwrap_or_default();
     if rules.is_empty() || rules.len() > lifecycle::RULES_MAX {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
-    let rules: Vec<Rule> = rules.into_iter().map(rule_of).collect::<S3Result<_>>()?;
-    let is_twice = |(at, rule): (usize, &Rule)| rules[..at].iter().any(|other| other.id == rule.id);
-    match rules.iter().enumerate().any(is_twice) {
+    let rules: Vec<Rule> = rules.into_iter().map(parse_rule).collect::<S3Result<_>>()?;
+    let is_duplicate = |(index, rule): (usize, &Rule)| rules[..index].iter().any(|other| other.id == rule.id);
+    match rules.iter().enumerate().any(is_duplicate) {
         true => Err(S3Error::with_message(S3ErrorCode::InvalidArgument, "Rule ID must be unique")),
         false => Ok(rules),
     }
 }
 
-/// A number of days, from 1.
-fn days(days: Option<i32>, what: &str) -> S3Result<Option<u32>> {
-    let wrong = || {
-        let words = format!("{what} must be a positive integer");
-        S3Error::with_message(S3ErrorCode::InvalidArgument, words)
+/// Validates that an optional number is at least 1. `element` names it in the error.
+fn positive(days: Option<i32>, element: &str) -> S3Result<Option<u32>> {
+    let not_positive = || {
+        let message = format!("{element} must be a positive integer");
+        S3Error::with_message(S3ErrorCode::InvalidArgument, message)
     };
-    days.map(|days| u32::try_from(days).ok().filter(|days| *days > 0).ok_or_else(wrong)).transpose()
+    days.map(|days| u32::try_from(days).ok().filter(|days| *days > 0).ok_or_else(not_positive)).transpose()
 }
 
-fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
+fn parse_rule(rule: LifecycleRule) -> S3Result<Rule> {
     let is_enabled = match rule.status.as_str() {
         ExpirationStatus::ENABLED => true,
         ExpirationStatus::DISABLED => false,
         _ => return Err(S3Error::new(S3ErrorCode::MalformedXML)),
     };
     if rule.id.as_ref().is_some_and(|id| id.len() > ID_BYTES_MAX) {
-        let words = "ID length should not exceed allowed limit of 255";
-        return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, words));
+        let message = "ID length should not exceed allowed limit of 255";
+        return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, message));
     }
     unsupported_feature(&[(
         "a transition to another storage class",
@@ -63,27 +65,31 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
             || rule.noncurrent_version_transitions.is_some_and(|list| !list.is_empty()),
     )])?;
     let has_legacy_prefix = rule.prefix.is_some();
-    let filter = filter(rule.prefix, rule.filter)?;
+    let filter = parse_filter(rule.prefix, rule.filter)?;
     let expiration = rule.expiration.unwrap_or_default();
-    let expires = match (days(expiration.days, "'Days' for Expiration action")?, expiration.date) {
+    let expires = match (positive(expiration.days, "'Days' for Expiration action")?, expiration.date) {
         (Some(days), None) => Some(Expiry::Days(days)),
         (None, Some(date)) => Some(Expiry::UnixMs(unix_ms(date)?)),
         (None, None) => None,
         (Some(_), Some(_)) => return Err(S3Error::new(S3ErrorCode::MalformedXML)),
     };
-    let noncurrent = rule.noncurrent_version_expiration.map(|old| {
-        // It would end them all.
-        if old.noncurrent_days.or(old.newer_noncurrent_versions).is_none() {
+    let noncurrent = rule.noncurrent_version_expiration.map(|action| {
+        // Without either limit, the action would expire every noncurrent version.
+        if action.noncurrent_days.or(action.newer_noncurrent_versions).is_none() {
             return Err(S3Error::new(S3ErrorCode::MalformedXML));
         }
-        let days = days(old.noncurrent_days, "'NoncurrentDays' for NoncurrentVersionExpiration action")?;
-        let what = "'NewerNoncurrentVersions' for NoncurrentVersionExpiration action";
-        let kept = self::days(old.newer_noncurrent_versions, what)?;
-        Ok::<_, S3Error>(Noncurrent { days: days.unwrap_or_default(), kept: kept.unwrap_or_default() })
+        let days =
+            positive(action.noncurrent_days, "'NoncurrentDays' for NoncurrentVersionExpiration action")?;
+        let element = "'NewerNoncurrentVersions' for NoncurrentVersionExpiration action";
+        let retained_versions = self::positive(action.newer_noncurrent_versions, element)?;
+        Ok::<_, S3Error>(Noncurrent {
+            days: days.unwrap_or_default(),
+            kept: retained_versions.unwrap_or_default(),
+        })
     });
     let upload = rule.abort_incomplete_multipart_upload.and_then(|upload| upload.days_after_initiation);
     let rule = Rule {
-        // As with AWS, a rule without a name gets one.
+        // As in AWS, a missing rule ID is generated.
         id: rule.id.filter(|id| !id.is_empty()).unwrap_or_else(|| Uuid::now_v7().simple().to_string()),
         is_enabled,
         filter,
@@ -91,25 +97,26 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
         expires,
         ends_markers: expiration.expired_object_delete_marker == Some(true),
         noncurrent: noncurrent.transpose()?,
-        upload_days: days(upload, "'DaysAfterInitiation' for AbortIncompleteMultipartUpload action")?,
+        upload_days: positive(upload, "'DaysAfterInitiation' for AbortIncompleteMultipartUpload action")?,
     };
-    // Uploads and deletions have neither, so that all of them would go.
-    let lacked = match &rule.filter {
+    // Multipart uploads and delete markers have no tags or size, so such a filter would not limit which of
+    // them are removed.
+    let filter_kind = match &rule.filter {
         Filter { tags, .. } if !tags.is_empty() => Some("Tags"),
         Filter { bytes_above: None, bytes_below: None, .. } => None,
         _ => Some("Object Size"),
     };
-    if let Some(lacked) = lacked.filter(|_| rule.upload_days.is_some() || rule.ends_markers) {
-        let what =
+    if let Some(filter_kind) = filter_kind.filter(|_| rule.upload_days.is_some() || rule.ends_markers) {
+        let element =
             if rule.ends_markers { "ExpiredObjectDeleteMarker" } else { "AbortIncompleteMultipartUpload" };
-        let words = format!("{what} cannot be specified with {lacked}.");
-        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
+        let message = format!("{element} cannot be specified with {filter_kind}.");
+        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
-    let does_something = rule.expires.is_some()
+    let has_action = rule.expires.is_some()
         || rule.ends_markers
         || rule.noncurrent.is_some()
         || rule.upload_days.is_some();
-    match does_something {
+    match has_action {
         true => Ok(rule),
         false => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
@@ -118,24 +125,26 @@ fn rule_of(rule: LifecycleRule) -> S3Result<Rule> {
     }
 }
 
-/// Which objects a rule is for. That stands in one place: without any, it would be for all; and of two, one would not count.
-fn filter(old_prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Result<Filter> {
+/// Parses the filter that selects a rule's objects. It must be given in exactly one place: with none, the
+/// rule would match every object, and with two, one would be ignored.
+fn parse_filter(legacy_prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3Result<Filter> {
     let malformed = || {
-        let words =
+        let message =
             "a rule must have either a Filter or a Prefix; And must be the only element of its Filter";
-        S3Error::with_message(S3ErrorCode::MalformedXML, words)
+        S3Error::with_message(S3ErrorCode::MalformedXML, message)
     };
-    let filter = match (old_prefix, filter) {
+    let filter = match (legacy_prefix, filter) {
         (None, Some(filter)) => filter,
         (prefix @ Some(_), None) => LifecycleRuleFilter { prefix, ..LifecycleRuleFilter::default() },
         _ => return Err(malformed()),
     };
     let LifecycleRuleFilter { and, prefix, tag, object_size_greater_than, object_size_less_than } = filter;
     let tags = tag.map(|tag| vec![tag]);
-    let own = LifecycleRuleAndOperator { prefix, tags, object_size_greater_than, object_size_less_than };
-    let all = match and {
-        None => own,
-        Some(and) if own == LifecycleRuleAndOperator::default() => and,
+    let top_level =
+        LifecycleRuleAndOperator { prefix, tags, object_size_greater_than, object_size_less_than };
+    let conditions = match and {
+        None => top_level,
+        Some(and) if top_level == LifecycleRuleAndOperator::default() => and,
         Some(_) => return Err(malformed()),
     };
     let bytes = |bytes: Option<i64>| {
@@ -144,25 +153,25 @@ fn filter(old_prefix: Option<String>, filter: Option<LifecycleRuleFilter>) -> S3
         })
     };
     Ok(Filter {
-        prefix: all.prefix.unwrap_or_default(),
-        tags: tags::given(all.tags.unwrap_or_default(), OF_OBJECT_MAX)?,
-        bytes_above: bytes(all.object_size_greater_than)?,
-        bytes_below: bytes(all.object_size_less_than)?,
+        prefix: conditions.prefix.unwrap_or_default(),
+        tags: tags::from_dto(conditions.tags.unwrap_or_default(), OBJECT_TAGS_MAX)?,
+        bytes_above: bytes(conditions.object_size_greater_than)?,
+        bytes_below: bytes(conditions.object_size_less_than)?,
     })
 }
 
 fn unix_ms(date: Timestamp) -> S3Result<u64> {
-    let since = SystemTime::from(time::OffsetDateTime::from(date)).duration_since(UNIX_EPOCH);
-    let ms = since.ok().and_then(|since| u64::try_from(since.as_millis()).ok());
+    let since_epoch = SystemTime::from(time::OffsetDateTime::from(date)).duration_since(UNIX_EPOCH);
+    let ms = since_epoch.ok().and_then(|since_epoch| u64::try_from(since_epoch.as_millis()).ok());
     let ms = ms.filter(|ms| ms.is_multiple_of(DAY_MS));
     ms.ok_or_else(|| S3Error::with_message(S3ErrorCode::InvalidArgument, "'Date' must be at midnight GMT"))
 }
 
-fn shown(rules: &[Rule]) -> Vec<LifecycleRule> {
-    rules.iter().map(shown_rule).collect()
+fn rules_to_dto(rules: &[Rule]) -> Vec<LifecycleRule> {
+    rules.iter().map(rule_to_dto).collect()
 }
 
-fn shown_rule(rule: &Rule) -> LifecycleRule {
+fn rule_to_dto(rule: &Rule) -> LifecycleRule {
     let count = |count: u32| i32::try_from(count).unwrap_or(i32::MAX);
     let status = if rule.is_enabled { ExpirationStatus::ENABLED } else { ExpirationStatus::DISABLED };
     let expiration = (rule.expires.is_some() || rule.ends_markers).then(|| LifecycleExpiration {
@@ -171,7 +180,7 @@ fn shown_rule(rule: &Rule) -> LifecycleRule {
             _ => None,
         },
         date: match rule.expires {
-            Some(Expiry::UnixMs(at)) => Some(timestamp(at)),
+            Some(Expiry::UnixMs(expiry_ms)) => Some(timestamp(expiry_ms)),
             _ => None,
         },
         expired_object_delete_marker: rule.ends_markers.then_some(true),
@@ -179,11 +188,11 @@ fn shown_rule(rule: &Rule) -> LifecycleRule {
     LifecycleRule {
         id: Some(rule.id.clone()),
         status: ExpirationStatus::from_static(status),
-        filter: (!rule.has_legacy_prefix).then(|| shown_filter(&rule.filter)),
+        filter: (!rule.has_legacy_prefix).then(|| filter_to_dto(&rule.filter)),
         expiration,
-        noncurrent_version_expiration: rule.noncurrent.map(|old| NoncurrentVersionExpiration {
-            noncurrent_days: (old.days > 0).then(|| count(old.days)),
-            newer_noncurrent_versions: (old.kept > 0).then(|| count(old.kept)),
+        noncurrent_version_expiration: rule.noncurrent.map(|action| NoncurrentVersionExpiration {
+            noncurrent_days: (action.days > 0).then(|| count(action.days)),
+            newer_noncurrent_versions: (action.kept > 0).then(|| count(action.kept)),
         }),
         abort_incomplete_multipart_upload: rule
             .upload_days
@@ -194,12 +203,13 @@ fn shown_rule(rule: &Rule) -> LifecycleRule {
     }
 }
 
-/// One condition stands alone, several stand in an `And`.
-fn shown_filter(filter: &Filter) -> LifecycleRuleFilter {
+/// A single condition is written at the top level. Several are wrapped in `And`.
+fn filter_to_dto(filter: &Filter) -> LifecycleRuleFilter {
     let bytes = |bytes: Option<u64>| bytes.and_then(|bytes| i64::try_from(bytes).ok());
-    let (above, below) = (bytes(filter.bytes_above), bytes(filter.bytes_below));
+    let above = bytes(filter.bytes_above);
+    let below = bytes(filter.bytes_below);
     let prefix = Some(filter.prefix.clone());
-    let mut tags = tags::shown(filter.tags.clone());
+    let mut tags = tags::to_dto(filter.tags.clone());
     let sizes = usize::from(above.is_some()) + usize::from(below.is_some());
     let conditions = usize::from(!filter.prefix.is_empty()) + tags.len() + sizes;
     if conditions > 1 {
@@ -220,8 +230,8 @@ fn shown_filter(filter: &Filter) -> LifecycleRuleFilter {
     }
 }
 
-/// Terraform waits until it reads here what it has set.
-fn smallest(varies_by_class: bool) -> Option<TransitionDefaultMinimumObjectSize> {
+/// Terraform polls until it reads back the value that it set.
+fn minimum_transition_size(varies_by_class: bool) -> Option<TransitionDefaultMinimumObjectSize> {
     Some(TransitionDefaultMinimumObjectSize::from_static(match varies_by_class {
         true => TransitionDefaultMinimumObjectSize::VARIES_BY_STORAGE_CLASS,
         false => TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K,
@@ -231,23 +241,23 @@ fn smallest(varies_by_class: bool) -> Option<TransitionDefaultMinimumObjectSize>
 pub(super) async fn get_bucket_lifecycle_configuration(
     _codec: &Codec,
     request: S3Request<GetBucketLifecycleConfigurationInput>,
-) -> Answer<GetBucketLifecycleConfigurationOutput> {
-    let record = admitted(&request)?.record;
+) -> OperationResult<GetBucketLifecycleConfigurationOutput> {
+    let record = authorized_bucket(&request)?.record;
     if record.lifecycle.is_empty() {
-        return nothing(S3ErrorCode::NoSuchLifecycleConfiguration);
+        return not_configured(S3ErrorCode::NoSuchLifecycleConfiguration);
     }
     Ok(S3Response::new(GetBucketLifecycleConfigurationOutput {
-        rules: Some(shown(&record.lifecycle)),
-        transition_default_minimum_object_size: smallest(record.varies_by_class),
+        rules: Some(rules_to_dto(&record.lifecycle)),
+        transition_default_minimum_object_size: minimum_transition_size(record.varies_by_class),
     }))
 }
 
 pub(super) async fn put_bucket_lifecycle_configuration(
     codec: &Codec,
     request: S3Request<PutBucketLifecycleConfigurationInput>,
-) -> Answer<PutBucketLifecycleConfigurationOutput> {
-    let bucket = admitted(&request)?;
-    let rules = given(request.input.lifecycle_configuration)?;
+) -> OperationResult<PutBucketLifecycleConfigurationOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let rules = parse_configuration(request.input.lifecycle_configuration)?;
     let varies_by_class = request
         .input
         .transition_default_minimum_object_size
@@ -257,15 +267,15 @@ pub(super) async fn put_bucket_lifecycle_configuration(
         record.varies_by_class = varies_by_class;
     };
     codec.objects.configure(&bucket, change).await?;
-    let transition_default_minimum_object_size = smallest(varies_by_class);
+    let transition_default_minimum_object_size = minimum_transition_size(varies_by_class);
     Ok(S3Response::new(PutBucketLifecycleConfigurationOutput { transition_default_minimum_object_size }))
 }
 
 pub(super) async fn delete_bucket_lifecycle(
     codec: &Codec,
     request: S3Request<DeleteBucketLifecycleInput>,
-) -> Answer<DeleteBucketLifecycleOutput> {
-    let bucket = admitted(&request)?;
+) -> OperationResult<DeleteBucketLifecycleOutput> {
+    let bucket = authorized_bucket(&request)?;
     codec.objects.configure(&bucket, |record: &mut BucketRecord| record.lifecycle.clear()).await?;
     Ok(S3Response::new(DeleteBucketLifecycleOutput {}))
 }

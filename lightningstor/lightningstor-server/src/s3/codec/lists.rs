@@ -1,4 +1,4 @@
-//! Lists of objects, in both of S3's forms.
+//! `ListObjects` and `ListObjectsV2`.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -12,22 +12,22 @@ use s3s::{
 };
 
 use super::{
-    Answer, Codec, PAGE_MAX, acls, admitted, checksums::checksum_told, page_size, reads::signed,
-    refuse_other_list, times::timestamp,
+    Codec, OperationResult, PAGE_MAX, acls, authorized_bucket, checksums::checksum_algorithm_and_type,
+    page_size, reads::saturating_i64, refuse_misrouted_list, times::timestamp,
 };
 use crate::{
     catalog::Bucket,
-    metadata::head::Listed,
+    metadata::head::HeadSummary,
     objects::{Listing, ListingPage, Objects, Start},
 };
 
-/// How a client wants texts: XML cannot say every character.
+/// Whether the client requested URL-encoded keys. XML cannot represent every character.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Encoding(bool);
 
 impl Encoding {
-    pub(super) fn of(wanted: Option<&EncodingType>) -> S3Result<Self> {
-        match wanted.map(EncodingType::as_str) {
+    pub(super) fn parse(encoding_type: Option<&EncodingType>) -> S3Result<Self> {
+        match encoding_type.map(EncodingType::as_str) {
             None => Ok(Self(false)),
             Some("url") => Ok(Self(true)),
             Some(_) => {
@@ -36,19 +36,19 @@ impl Encoding {
         }
     }
 
-    pub(super) fn text(self, text: String) -> String {
+    pub(super) fn encode(self, text: String) -> String {
         if self.0 { encode_path(&text) } else { text }
     }
 }
 
-fn object((key, listed): (String, Listed), encoding: Encoding, owner: Option<&Owner>) -> Object {
-    let (checksum_algorithm, checksum_type) = checksum_told(&listed);
+fn object_to_dto((key, listed): (String, HeadSummary), encoding: Encoding, owner: Option<&Owner>) -> Object {
+    let (checksum_algorithm, checksum_type) = checksum_algorithm_and_type(&listed);
     Object {
         checksum_algorithm,
         checksum_type,
         owner: owner.cloned(),
-        key: Some(encoding.text(key)),
-        size: Some(signed(listed.bytes)),
+        key: Some(encoding.encode(key)),
+        size: Some(saturating_i64(listed.bytes)),
         e_tag: Some(ETag::Strong(listed.etag())),
         last_modified: Some(timestamp(listed.modified_unix_ms)),
         storage_class: Some(ObjectStorageClass::from_static(listed.storage_class())),
@@ -56,55 +56,55 @@ fn object((key, listed): (String, Listed), encoding: Encoding, owner: Option<&Ow
     }
 }
 
-pub(super) fn common(prefixes: Vec<String>, encoding: Encoding) -> Option<Vec<CommonPrefix>> {
-    let common = prefixes.into_iter().map(|prefix| CommonPrefix { prefix: Some(encoding.text(prefix)) });
+pub(super) fn common_prefixes(prefixes: Vec<String>, encoding: Encoding) -> Option<Vec<CommonPrefix>> {
+    let common = prefixes.into_iter().map(|prefix| CommonPrefix { prefix: Some(encoding.encode(prefix)) });
     Some(common.collect::<Vec<_>>()).filter(|common| !common.is_empty())
 }
 
-async fn page(objects: &Objects, bucket: &Bucket, listing: &Listing) -> S3Result<ListingPage> {
-    // Who wants nothing is told nothing, and not that there is more.
+async fn list_page(objects: &Objects, bucket: &Bucket, listing: &Listing) -> S3Result<ListingPage> {
+    // With `max-keys=0`, the page is empty and not marked as truncated.
     if listing.limit == 0 { Ok(ListingPage::default()) } else { Ok(objects.list(bucket, listing).await?) }
 }
 
-pub(super) fn some(text: Option<String>) -> Option<String> {
+pub(super) fn non_empty(text: Option<String>) -> Option<String> {
     text.filter(|text| !text.is_empty())
 }
 
-/// The first version of lists.
+/// Version 1 of the listing API.
 pub(super) async fn list_objects(
     codec: &Codec,
     request: S3Request<ListObjectsInput>,
-) -> Answer<ListObjectsOutput> {
-    refuse_other_list(&request)?;
-    let bucket = admitted(&request)?;
+) -> OperationResult<ListObjectsOutput> {
+    refuse_misrouted_list(&request)?;
+    let bucket = authorized_bucket(&request)?;
     let input = request.input;
-    let encoding = Encoding::of(input.encoding_type.as_ref())?;
+    let encoding = Encoding::parse(input.encoding_type.as_ref())?;
     let listing = Listing {
         prefix: input.prefix.clone().unwrap_or_default(),
-        delimiter: some(input.delimiter.clone()),
-        start: some(input.marker.clone()).map_or(Start::First, Start::Behind),
+        delimiter: non_empty(input.delimiter.clone()),
+        start: non_empty(input.marker.clone()).map_or(Start::First, Start::After),
         limit: page_size("max-keys", input.max_keys)?,
     };
-    let page = page(&codec.objects, &bucket, &listing).await?;
+    let page = list_page(&codec.objects, &bucket, &listing).await?;
     let is_truncated = page.next.is_some();
     let last_key = page.objects.last().map(|(key, _)| key.clone());
-    // The last one of either kind; only a client that folds is told.
+    // `NextMarker` is the last key or common prefix. It is only returned if the request has a delimiter.
     let last = last_key.max(page.prefixes.last().cloned());
     let next_marker = last.filter(|_| is_truncated && listing.delimiter.is_some());
     let owner = acls::owner(&bucket.record.project);
-    let contents = page.objects.into_iter().map(|listed| object(listed, encoding, Some(&owner)));
+    let contents = page.objects.into_iter().map(|listed| object_to_dto(listed, encoding, Some(&owner)));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsOutput {
         name: Some(input.bucket),
-        prefix: Some(encoding.text(listing.prefix)),
-        marker: Some(encoding.text(input.marker.unwrap_or_default())),
-        // What was asked for, also where a page never has so many.
+        prefix: Some(encoding.encode(listing.prefix)),
+        marker: Some(encoding.encode(input.marker.unwrap_or_default())),
+        // Echo the requested value, even if it exceeds the maximum page size.
         max_keys: Some(input.max_keys.unwrap_or(PAGE_MAX)),
         is_truncated: Some(is_truncated),
         contents: Some(contents),
-        common_prefixes: common(page.prefixes, encoding),
-        delimiter: listing.delimiter.map(|delimiter| encoding.text(delimiter)),
-        next_marker: next_marker.map(|marker| encoding.text(marker)),
+        common_prefixes: common_prefixes(page.prefixes, encoding),
+        delimiter: listing.delimiter.map(|delimiter| encoding.encode(delimiter)),
+        next_marker: next_marker.map(|marker| encoding.encode(marker)),
         encoding_type: input.encoding_type,
         ..ListObjectsOutput::default()
     }))
@@ -113,45 +113,45 @@ pub(super) async fn list_objects(
 pub(super) async fn list_objects_v2(
     codec: &Codec,
     request: S3Request<ListObjectsV2Input>,
-) -> Answer<ListObjectsV2Output> {
-    let bucket = admitted(&request)?;
+) -> OperationResult<ListObjectsV2Output> {
+    let bucket = authorized_bucket(&request)?;
     let input = request.input;
-    let encoding = Encoding::of(input.encoding_type.as_ref())?;
-    let start = match (&input.continuation_token, some(input.start_after.clone())) {
-        (Some(token), _) => Start::Next(position(token)?),
-        (None, Some(key)) => Start::Behind(key),
+    let encoding = Encoding::parse(input.encoding_type.as_ref())?;
+    let start = match (&input.continuation_token, non_empty(input.start_after.clone())) {
+        (Some(token), _) => Start::Next(decode_continuation_token(token)?),
+        (None, Some(key)) => Start::After(key),
         (None, None) => Start::First,
     };
     let listing = Listing {
         prefix: input.prefix.clone().unwrap_or_default(),
-        delimiter: some(input.delimiter.clone()),
+        delimiter: non_empty(input.delimiter.clone()),
         start,
         limit: page_size("max-keys", input.max_keys)?,
     };
-    let page = page(&codec.objects, &bucket, &listing).await?;
-    let told = page.objects.len() + page.prefixes.len();
+    let page = list_page(&codec.objects, &bucket, &listing).await?;
+    let key_count = page.objects.len() + page.prefixes.len();
     let owner = (input.fetch_owner == Some(true)).then(|| acls::owner(&bucket.record.project));
-    let contents = page.objects.into_iter().map(|listed| object(listed, encoding, owner.as_ref()));
+    let contents = page.objects.into_iter().map(|listed| object_to_dto(listed, encoding, owner.as_ref()));
     let contents: Vec<_> = contents.collect();
     Ok(S3Response::new(ListObjectsV2Output {
         name: Some(input.bucket),
-        prefix: Some(encoding.text(listing.prefix)),
+        prefix: Some(encoding.encode(listing.prefix)),
         max_keys: Some(input.max_keys.unwrap_or(PAGE_MAX)),
-        key_count: Some(i32::try_from(told).unwrap_or(PAGE_MAX)),
+        key_count: Some(i32::try_from(key_count).unwrap_or(PAGE_MAX)),
         continuation_token: input.continuation_token,
         is_truncated: Some(page.next.is_some()),
         next_continuation_token: page.next.map(|next| URL_SAFE_NO_PAD.encode(next)),
         contents: Some(contents),
-        common_prefixes: common(page.prefixes, encoding),
-        delimiter: listing.delimiter.map(|delimiter| encoding.text(delimiter)),
+        common_prefixes: common_prefixes(page.prefixes, encoding),
+        delimiter: listing.delimiter.map(|delimiter| encoding.encode(delimiter)),
         encoding_type: input.encoding_type,
-        start_after: input.start_after.map(|key| encoding.text(key)),
+        start_after: input.start_after.map(|key| encoding.encode(key)),
         ..ListObjectsV2Output::default()
     }))
 }
 
-/// Where a continuation token says that the page starts.
-pub(super) fn position(token: &str) -> S3Result<Bytes> {
+/// Decodes a continuation token into the position at which the page starts.
+pub(super) fn decode_continuation_token(token: &str) -> S3Result<Bytes> {
     let start = URL_SAFE_NO_PAD.decode(token);
     start.map(Bytes::from).map_err(|_malformed| {
         S3Error::with_message(S3ErrorCode::InvalidArgument, "The continuation token provided is incorrect")

@@ -1,4 +1,4 @@
-//! Answers with an object, or with what is known of it.
+//! `GetObject`, `HeadObject` and `GetObjectAttributes`.
 
 use std::ops::Range;
 
@@ -22,70 +22,78 @@ use s3s::{
 
 use super::{
     super::failure,
-    Answer, Codec, PAGE_MAX, admitted,
+    Codec, OperationResult, PAGE_MAX, authorized_bucket,
     checksums::Checksums,
-    conditions::{Conditions, may_go_on},
+    conditions::{Conditions, if_range_matches},
     documents, encryption, locks, page_size, refuse_subresource,
-    times::{http_date, modified, timestamp},
+    times::{http_date, last_modified_header, timestamp},
     versions,
 };
 use crate::{
     catalog::Bucket,
-    lifecycle::{self, Item, Rule},
-    metadata::head::{Head, Listed, TAGS},
-    s3::access::{AccessRequest, Asked},
+    lifecycle::{self, Rule, VersionInfo},
+    metadata::head::{Head, HeadSummary, TAGS},
+    s3::access::{AccessRequest, RequestInfo},
     tags::Tags,
 };
 
-/// Parameters that say what of the object is read.
-const OWN: [&str; 2] = ["partNumber", "versionId"];
+/// The subresource parameters that a read accepts.
+const READ_PARAMETERS: [&str; 2] = ["partNumber", "versionId"];
 /// The `Content-Type` that AWS gives to objects without one.
-const UNKNOWN_TYPE: HeaderValue = HeaderValue::from_static("binary/octet-stream");
+const DEFAULT_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("binary/octet-stream");
 
-/// Which rule of its bucket ends an object, and when.
+/// The `x-amz-expiration` header: the lifecycle rule that expires the object, and the date.
 pub(super) fn expiration(
     rules: &[Rule],
     key: &str,
-    listed: &Listed,
+    listed: &HeadSummary,
     tags: impl FnOnce() -> Tags,
 ) -> Option<String> {
     if rules.is_empty() {
         return None;
     }
-    let (bytes, modified_unix_ms) = (listed.bytes, listed.modified_unix_ms);
-    let item = Item { key: key.to_owned(), bytes, modified_unix_ms, ..Item::default() };
-    let (rule, at) = lifecycle::end_of(rules, &item, &tags())?;
-    let date = http_date(&timestamp(at))?;
+    let bytes = listed.bytes;
+    let modified_unix_ms = listed.modified_unix_ms;
+    let item = VersionInfo { key: key.to_owned(), bytes, modified_unix_ms, ..VersionInfo::default() };
+    let (rule, expiry_ms) = lifecycle::earliest_expiration(rules, &item, &tags())?;
+    let date = http_date(&timestamp(expiry_ms))?;
     Some(format!("expiry-date=\"{}\", rule-id=\"{}\"", date.to_str().ok()?, encode_value(rule)))
 }
 
-/// The same for a request that reads an object. A version that is named by its id may not be the newest any more.
-fn expiration_of(bucket: &Bucket, (key, version): (&str, Option<&String>), head: &Head) -> Option<String> {
+/// The `x-amz-expiration` header for a read. It is omitted if the request names a version, which may not be
+/// the current one.
+fn expiration_for_read(
+    bucket: &Bucket,
+    (key, version): (&str, Option<&String>),
+    head: &Head,
+) -> Option<String> {
     let rules = if version.is_none() { &bucket.record.lifecycle[..] } else { &[] };
-    expiration(rules, key, &head.listed, || head.tags())
+    expiration(rules, key, &head.summary, || head.tags())
 }
 
 impl Conditions<'_> {
-    /// Checks a request that reads the object. A cache that has it already is told how long it stays fresh (RFC 9110 §15.4.5).
+    /// Evaluates the preconditions of a read. A 304 response carries the validators and freshness headers
+    /// (RFC 9110 §15.4.5).
     fn check_read(&self, head: &Head) -> S3Result {
-        self.check(&head.listed).map_err(|mut unmet| {
-            if unmet.code() == &S3ErrorCode::NotModified {
-                let own = headers(head, HeaderMap::new());
-                let own = [CACHE_CONTROL, EXPIRES, LAST_MODIFIED].map(|name| (own.get(&name).cloned(), name));
-                let etag = ETag::Strong(head.listed.etag()).to_http_header().ok();
-                let told = own.into_iter().chain([(etag, ETAG)]);
-                unmet.set_headers(told.filter_map(|(value, name)| Some((name, value?))).collect());
+        self.check(&head.summary).map_err(|mut error| {
+            if error.code() == &S3ErrorCode::NotModified {
+                let all_headers = object_headers(head, HeaderMap::new());
+                let selected = [CACHE_CONTROL, EXPIRES, LAST_MODIFIED]
+                    .map(|name| (all_headers.get(&name).cloned(), name));
+                let etag = ETag::Strong(head.summary.etag()).to_http_header().ok();
+                let cache_headers = selected.into_iter().chain([(etag, ETAG)]);
+                error.set_headers(cache_headers.filter_map(|(value, name)| Some((name, value?))).collect());
             }
-            unmet
+            error
         })
     }
 }
 
-/// When the object was modified, and the headers that were given with it, but for those that the request wants otherwise.
-fn headers(head: &Head, replaced: HeaderMap) -> HeaderMap {
+/// Returns `Last-Modified` and the object's stored headers, with `overrides` applied.
+fn object_headers(head: &Head, overrides: HeaderMap) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(head.details.headers.len() + 2);
-    headers.insert(CONTENT_TYPE, UNKNOWN_TYPE);
-    if let Some(modified) = modified(&head.listed) {
+    headers.insert(CONTENT_TYPE, DEFAULT_CONTENT_TYPE);
+    if let Some(modified) = last_modified_header(&head.summary) {
         headers.insert(LAST_MODIFIED, modified);
     }
     for field in head.details.headers.iter().filter(|field| field.name != TAGS) {
@@ -98,68 +106,74 @@ fn headers(head: &Head, replaced: HeaderMap) -> HeaderMap {
     if let count @ 1.. = head.tags().len() {
         headers.insert("x-amz-tagging-count", count.into());
     }
-    headers.extend(replaced);
+    headers.extend(overrides);
     headers
 }
 
-/// Headers that a request wants to have instead of the object's own.
-macro_rules! replaced {
+/// Collects the header overrides from a request's `response-*` parameters.
+macro_rules! header_overrides {
     ($request:expr) => {{
         let input = &$request.input;
-        let texts = [
+        let parameters = [
             (CACHE_CONTROL, &input.response_cache_control),
             (CONTENT_DISPOSITION, &input.response_content_disposition),
             (CONTENT_ENCODING, &input.response_content_encoding),
             (CONTENT_LANGUAGE, &input.response_content_language),
             (CONTENT_TYPE, &input.response_content_type),
         ];
-        replaced(&Asked::of(&$request), texts, input.response_expires.as_ref())
+        parse_overrides(&RequestInfo::from_request(&$request), parameters, input.response_expires.as_ref())
     }};
 }
 
-/// Only a signed request may choose what a browser takes an object for.
-fn replaced(
-    asked: &Asked<'_>,
-    texts: [(HeaderName, &Option<String>); 5],
+/// Only a signed request may override headers, because they determine how a browser interprets the object.
+fn parse_overrides(
+    context: &RequestInfo<'_>,
+    parameters: [(HeaderName, &Option<String>); 5],
     expires: Option<&Timestamp>,
 ) -> S3Result<HeaderMap> {
-    let invalid = |words: String| S3Error::with_message(S3ErrorCode::InvalidRequest, words);
-    let mut replaced = HeaderMap::new();
-    for (name, text) in texts {
+    let invalid = |message: String| S3Error::with_message(S3ErrorCode::InvalidRequest, message);
+    let mut overrides = HeaderMap::new();
+    for (name, text) in parameters {
         if let Some(text) = text {
             let value = HeaderValue::from_str(text);
             let value =
                 value.map_err(|_invalid| invalid(format!("response-{name} is not a valid header value")))?;
-            replaced.insert(name, value);
+            overrides.insert(name, value);
         }
     }
     if let Some(expires) = expires.and_then(http_date) {
-        replaced.insert(EXPIRES, expires);
+        overrides.insert(EXPIRES, expires);
     }
-    if !replaced.is_empty() && asked.identity.project().is_none() {
-        let words = "Request specific response headers cannot be used for anonymous GET requests.";
-        return Err(invalid(words.to_owned()));
+    if !overrides.is_empty() && context.identity.project().is_none() {
+        let message = "Request specific response headers cannot be used for anonymous GET requests.";
+        return Err(invalid(message.to_owned()));
     }
-    Ok(replaced)
+    Ok(overrides)
 }
 
-/// Which bytes of an object are asked for, and whether the answer is a partial one.
-fn range(wanted: Option<&s3s::dto::Range>, part: Option<i32>, head: &Head) -> S3Result<(Range<u64>, bool)> {
-    let bytes = head.listed.bytes;
+/// Returns the byte range to read, and whether the response is partial.
+fn resolve_range(
+    requested_range: Option<&s3s::dto::Range>,
+    part: Option<i32>,
+    head: &Head,
+) -> S3Result<(Range<u64>, bool)> {
+    let bytes = head.summary.bytes;
     let Some(part) = part else {
-        return match wanted {
-            // Nothing has no last byte.
+        return match requested_range {
+            // An empty object satisfies no range.
             Some(_) if bytes == 0 => Err(unsatisfiable(bytes)),
-            Some(wanted) => Ok((wanted.check(bytes).map_err(|_beyond| unsatisfiable(bytes))?, true)),
+            Some(requested_range) => {
+                Ok((requested_range.check(bytes).map_err(|_beyond| unsatisfiable(bytes))?, true))
+            }
             None => Ok((0..bytes, false)),
         };
     };
-    if wanted.is_some() {
-        let words = "Cannot specify both Range header and partNumber query parameter";
-        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, words));
+    if requested_range.is_some() {
+        let message = "Cannot specify both Range header and partNumber query parameter";
+        return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
-    let found = head.parts().nth(usize::from(super::uploads::number(part)?) - 1);
-    found.map(|range| (range.clone(), !range.is_empty())).ok_or_else(|| {
+    let part_range = head.parts().nth(usize::from(super::uploads::parse_part_number(part)?) - 1);
+    part_range.map(|range| (range.clone(), !range.is_empty())).ok_or_else(|| {
         let mut error = S3Error::new(S3ErrorCode::Custom("InvalidPartNumber".into()));
         error.set_status_code(StatusCode::RANGE_NOT_SATISFIABLE);
         error
@@ -175,13 +189,13 @@ fn unsatisfiable(bytes: u64) -> S3Error {
     error
 }
 
-/// How many parts the object has, if the request asks for one of them.
+/// The object's number of parts, if the request reads a single part.
 fn parts_count(part: Option<i32>, head: &Head) -> Option<i32> {
-    let parts = i32::try_from(head.listed.parts).ok().filter(|parts| *parts > 0);
+    let parts = i32::try_from(head.summary.parts).ok().filter(|parts| *parts > 0);
     parts.filter(|_| part.is_some())
 }
 
-pub(super) fn signed(bytes: u64) -> i64 {
+pub(super) fn saturating_i64(bytes: u64) -> i64 {
     i64::try_from(bytes).unwrap_or(i64::MAX)
 }
 
@@ -189,20 +203,23 @@ fn content_range(range: &Range<u64>, bytes: u64) -> String {
     format!("bytes {}-{}/{bytes}", range.start, range.end.saturating_sub(1))
 }
 
-/// The head of the object that a request wants to read, and its bucket.
-async fn wanted<T>(
+/// Loads the requested object's head and checks read access. Also returns the bucket.
+async fn authorized_head<T>(
     codec: &Codec,
     request: &S3Request<T>,
     key: &str,
     version: Option<&str>,
 ) -> S3Result<(Bucket, Head)> {
-    let bucket = admitted(request)?;
+    let bucket = authorized_bucket(request)?;
     match versions::head(&codec.objects, &bucket, key, version).await {
         Ok(head) => {
-            codec.access.confirm(request, &bucket, ("GetObject", key, version), &head).await?;
+            codec.access.reauthorize(request, &bucket, ("GetObject", key, version), &head).await?;
             Ok((bucket, head))
         }
-        Err(error) => Err(Box::pin(codec.access.missing(&Asked::of(request), &bucket, error)).await),
+        Err(error) => {
+            Err(Box::pin(codec.access.mask_missing_key(&RequestInfo::from_request(request), &bucket, error))
+                .await)
+        }
     }
 }
 
@@ -217,118 +234,127 @@ macro_rules! conditions {
     };
 }
 
-pub(super) async fn get_object(codec: &Codec, request: S3Request<GetObjectInput>) -> Answer<GetObjectOutput> {
-    refuse_subresource(&request, &OWN)?;
-    let (input, replaced) = (&request.input, replaced!(request)?);
-    let (bucket, head) = wanted(codec, &request, &input.key, input.version_id.as_deref()).await?;
+pub(super) async fn get_object(
+    codec: &Codec,
+    request: S3Request<GetObjectInput>,
+) -> OperationResult<GetObjectOutput> {
+    refuse_subresource(&request, &READ_PARAMETERS)?;
+    let input = &request.input;
+    let overrides = header_overrides!(request)?;
+    let (bucket, head) = authorized_head(codec, &request, &input.key, input.version_id.as_deref()).await?;
     conditions!(input).check_read(&head)?;
-    let bytes = head.listed.bytes;
-    let wanted = input.range.as_ref().filter(|_| may_go_on(&request.headers, &head.listed));
-    let (range, is_part) = range(wanted, input.part_number, &head)?;
-    let (object_lock_mode, object_lock_retain_until_date, object_lock_legal_hold_status) = locks::told(&head);
+    let bytes = head.summary.bytes;
+    let requested_range = input.range.as_ref().filter(|_| if_range_matches(&request.headers, &head.summary));
+    let (range, is_partial) = resolve_range(requested_range, input.part_number, &head)?;
+    let (object_lock_mode, object_lock_retain_until_date, object_lock_legal_hold_status) =
+        locks::response_headers(&head);
     let mut output = GetObjectOutput {
         accept_ranges: Some("bytes".to_owned()),
-        content_length: Some(signed(range.end - range.start)),
-        content_range: is_part.then(|| content_range(&range, bytes)),
-        e_tag: Some(ETag::Strong(head.listed.etag())),
-        expiration: expiration_of(&bucket, (&*input.key, input.version_id.as_ref()), &head),
+        content_length: Some(saturating_i64(range.end - range.start)),
+        content_range: is_partial.then(|| content_range(&range, bytes)),
+        e_tag: Some(ETag::Strong(head.summary.etag())),
+        expiration: expiration_for_read(&bucket, (&*input.key, input.version_id.as_ref()), &head),
         object_lock_mode,
         object_lock_retain_until_date,
         object_lock_legal_hold_status,
         parts_count: parts_count(input.part_number, &head),
 
-        version_id: versions::shown(&bucket, &head.listed),
+        version_id: versions::response_id(&bucket, &head.summary),
         ..GetObjectOutput::default()
     };
 
     if input.checksum_mode.is_some()
-        && let Some(checksum) = Checksums::of_read(&head, input.part_number, range == (0..bytes))
+        && let Some(checksum) = Checksums::for_read(&head, input.part_number, range == (0..bytes))
     {
-        checksum.tell_get(&mut output);
+        checksum.set_on_get(&mut output);
     }
-    let key = codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
+    let key = codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
     let mut data = Box::pin(codec.objects.read(&head, range, key));
-    // Once the status is sent, data that cannot be read can only break the connection.
+    // Read the first chunk now: once the status is sent, a read error can only be reported by closing the
+    // connection.
     let first = data.try_next().await.map_err(failure::unreadable)?;
-    output.body =
-        Some(StreamingBlob::wrap(stream::iter(first.map(Ok)).chain(data).map_err(failure::of_data)));
-    let mut response = S3Response::with_headers(output, headers(&head, replaced));
-    response.headers.extend(encryption::told(head.details.sealed.as_ref(), &request.headers));
+    let body = stream::iter(first.map(Ok)).chain(data).map_err(failure::log_stream_error);
+    output.body = Some(StreamingBlob::wrap(body));
+    let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
+    response.headers.extend(encryption::response_headers(head.details.encryption.as_ref(), &request.headers));
     Ok(response)
 }
 
 pub(super) async fn head_object(
     codec: &Codec,
     request: S3Request<HeadObjectInput>,
-) -> Answer<HeadObjectOutput> {
-    refuse_subresource(&request, &OWN)?;
-    let (input, replaced) = (&request.input, replaced!(request)?);
-    let (bucket, head) = wanted(codec, &request, &input.key, input.version_id.as_deref()).await?;
+) -> OperationResult<HeadObjectOutput> {
+    refuse_subresource(&request, &READ_PARAMETERS)?;
+    let input = &request.input;
+    let overrides = header_overrides!(request)?;
+    let (bucket, head) = authorized_head(codec, &request, &input.key, input.version_id.as_deref()).await?;
     conditions!(input).check_read(&head)?;
-    let bytes = head.listed.bytes;
-    let wanted = input.range.as_ref().filter(|_| may_go_on(&request.headers, &head.listed));
-    let (range, is_part) = range(wanted, input.part_number, &head)?;
-    let (object_lock_mode, object_lock_retain_until_date, object_lock_legal_hold_status) = locks::told(&head);
+    let bytes = head.summary.bytes;
+    let requested_range = input.range.as_ref().filter(|_| if_range_matches(&request.headers, &head.summary));
+    let (range, is_partial) = resolve_range(requested_range, input.part_number, &head)?;
+    let (object_lock_mode, object_lock_retain_until_date, object_lock_legal_hold_status) =
+        locks::response_headers(&head);
     let mut output = HeadObjectOutput {
         accept_ranges: Some("bytes".to_owned()),
-        content_length: Some(signed(range.end - range.start)),
-        content_range: is_part.then(|| content_range(&range, bytes)),
-        e_tag: Some(ETag::Strong(head.listed.etag())),
-        expiration: expiration_of(&bucket, (&*input.key, input.version_id.as_ref()), &head),
+        content_length: Some(saturating_i64(range.end - range.start)),
+        content_range: is_partial.then(|| content_range(&range, bytes)),
+        e_tag: Some(ETag::Strong(head.summary.etag())),
+        expiration: expiration_for_read(&bucket, (&*input.key, input.version_id.as_ref()), &head),
         object_lock_mode,
         object_lock_retain_until_date,
         object_lock_legal_hold_status,
         parts_count: parts_count(input.part_number, &head),
-        version_id: versions::shown(&bucket, &head.listed),
+        version_id: versions::response_id(&bucket, &head.summary),
         ..HeadObjectOutput::default()
     };
     if input.checksum_mode.is_some()
-        && let Some(checksum) = Checksums::of_read(&head, input.part_number, range == (0..bytes))
+        && let Some(checksum) = Checksums::for_read(&head, input.part_number, range == (0..bytes))
     {
-        checksum.tell_head(&mut output);
+        checksum.set_on_head(&mut output);
     }
-    codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
-    let mut response = S3Response::with_headers(output, headers(&head, replaced));
-    response.headers.extend(encryption::told(head.details.sealed.as_ref(), &request.headers));
+    codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
+    let mut response = S3Response::with_headers(output, object_headers(&head, overrides));
+    response.headers.extend(encryption::response_headers(head.details.encryption.as_ref(), &request.headers));
     Ok(response)
 }
 
 pub(super) async fn get_object_attributes(
     codec: &Codec,
     request: S3Request<GetObjectAttributesInput>,
-) -> Answer<GetObjectAttributesOutput> {
+) -> OperationResult<GetObjectAttributesOutput> {
     let input = &request.input;
-    let (key, version) = (&*input.key, input.version_id.as_deref());
-    let (bucket, head) = wanted(codec, &request, key, version).await?;
-    // To know of an object is a part of reading it.
+    let key = &*input.key;
+    let version = input.version_id.as_deref();
+    let (bucket, head) = authorized_head(codec, &request, key, version).await?;
+    // Reading the attributes also requires permission to read the object.
     let action = if version.is_some() { "s3:GetObjectVersion" } else { "s3:GetObject" };
     let read = AccessRequest { action, key: Some(key), version };
-    codec.access.check_one(&Asked::of(&request), &bucket, read).await?;
-    codec.objects.key_of(&head, encryption::key(&request)?.as_ref())?;
-    // The codec takes a header for one name. Clients write several into it.
-    let wants = |name: &str| {
+    codec.access.authorize_action(&RequestInfo::from_request(&request), &bucket, read).await?;
+    codec.objects.decryption_key(&head, encryption::customer_key(&request)?.as_ref())?;
+    // `s3s` parses each header line as one attribute name, but clients send comma-separated lists.
+    let is_requested = |name: &str| {
         let mut names = input.object_attributes.iter().flat_map(|names| names.as_str().split(','));
-        names.any(|wanted| wanted.trim() == name)
+        names.any(|attribute| attribute.trim() == name)
     };
     let mut output = GetObjectAttributesOutput {
-        last_modified: Some(timestamp(head.listed.modified_unix_ms)),
-        object_size: wants(ObjectAttributes::OBJECT_SIZE).then(|| signed(head.listed.bytes)),
-        storage_class: wants(ObjectAttributes::STORAGE_CLASS)
-            .then(|| StorageClass::from_static(head.listed.storage_class())),
-        version_id: versions::shown(&bucket, &head.listed),
+        last_modified: Some(timestamp(head.summary.modified_unix_ms)),
+        object_size: is_requested(ObjectAttributes::OBJECT_SIZE).then(|| saturating_i64(head.summary.bytes)),
+        storage_class: is_requested(ObjectAttributes::STORAGE_CLASS)
+            .then(|| StorageClass::from_static(head.summary.storage_class())),
+        version_id: versions::response_id(&bucket, &head.summary),
         ..GetObjectAttributesOutput::default()
     };
-    if wants(ObjectAttributes::CHECKSUM) {
+    if is_requested(ObjectAttributes::CHECKSUM) {
         let mut checksum = Checksum::default();
-        Checksums::of_head(&head).tell_attributes(&mut checksum);
+        Checksums::from_head(&head).set_on_attributes(&mut checksum);
         output.checksum = Some(checksum);
     }
-    if wants(ObjectAttributes::OBJECT_PARTS) && head.listed.parts > 0 {
+    if is_requested(ObjectAttributes::OBJECT_PARTS) && head.summary.parts > 0 {
         output.object_parts = Some(attributes_of_parts(input, &head)?);
     }
-    // Here alone, AWS writes no quotes around it.
-    let etag = wants(ObjectAttributes::ETAG).then(|| head.listed.etag());
-    documents::answer("GetObjectAttributesResponse", output, |writer| match &etag {
+    // This is the only response in which AWS does not quote the ETag.
+    let etag = is_requested(ObjectAttributes::ETAG).then(|| head.summary.etag());
+    documents::xml_response("GetObjectAttributesResponse", output, |writer| match &etag {
         Some(etag) => writer.content("ETag", etag),
         None => Ok(()),
     })
@@ -336,17 +362,17 @@ pub(super) async fn get_object_attributes(
 
 fn attributes_of_parts(input: &GetObjectAttributesInput, head: &Head) -> S3Result<GetObjectAttributesParts> {
     let limit = page_size("x-amz-max-parts", input.max_parts)?;
-    let behind = usize::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or_default();
-    let count = i32::try_from(head.listed.parts).unwrap_or(i32::MAX);
-    let numbered = (1..=count).zip(head.parts()).skip(behind).take(limit);
+    let marker = usize::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or_default();
+    let count = i32::try_from(head.summary.parts).unwrap_or(i32::MAX);
+    let numbered = (1..=count).zip(head.parts()).skip(marker).take(limit);
     let part = |(number, range): (i32, Range<u64>)| {
         let mut part = ObjectPart {
             part_number: Some(number),
-            size: Some(signed(range.end - range.start)),
+            size: Some(saturating_i64(range.end - range.start)),
             ..ObjectPart::default()
         };
-        if let Some(checksum) = Checksums::of_part(head, number) {
-            checksum.tell_object_part(&mut part);
+        if let Some(checksum) = Checksums::for_part(head, number) {
+            checksum.set_on_object_part(&mut part);
         }
         part
     };

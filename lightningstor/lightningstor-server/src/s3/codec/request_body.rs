@@ -1,8 +1,9 @@
-//! Documents that requests bring, in XML or JSON: compared with what the requests say of them, and written so that the codec can
-//! read them.
+//! XML and JSON request bodies: verifies their declared checksums, and normalizes them so that `s3s` can
+//! parse them.
 //!
-//! The codec asks for a document once its sender was let in, and does nothing before it has all of it. So strangers cannot have
-//! this server hold one, and a document that was damaged on its way changes nothing.
+//! `s3s` reads a body only after the request is authorized, and acts only once it has the whole body.
+//! Unauthorized clients therefore cannot make the server buffer a body, and a body that was corrupted in
+//! transit changes nothing.
 
 use std::{
     mem,
@@ -16,53 +17,59 @@ use lightningstor_sigv4::{Algorithm, Checksum, decode_value};
 use s3s::{S3Error, S3ErrorCode, S3Result, dto::StreamingBlob};
 use sync_wrapper::SyncStream;
 
-use super::incoming::checksum;
+use super::incoming::parse_checksum;
 use crate::{
     digests::compute,
-    s3::{XML_BYTES_MAX, normalize::decoded, payload::Outcome},
+    s3::{XML_BYTES_MAX, normalize::decode_path, payload::Outcome},
 };
 
-/// What is put to an object's address beside its data, by the parameter that names it.
-const OF_OBJECTS: [&str; 4] = ["acl", "legal-hold", "retention", "tagging"];
+/// The object subresources whose PUT body is a document instead of object data.
+const OBJECT_SUBRESOURCES: [&str; 4] = ["acl", "legal-hold", "retention", "tagging"];
 
-/// The document of a request, once the codec has read it. It travels in the request's extensions.
+/// A request's document, available once `s3s` has read it. Carried in the request's extensions.
 #[derive(Debug, Clone, Default)]
-pub(in crate::s3) struct Sent(Arc<OnceLock<Result<Bytes, Fault>>>);
+pub(in crate::s3) struct RequestDocument(Arc<OnceLock<Result<Bytes, DocumentError>>>);
 
-/// Why a document is not taken.
+/// The reason why a document was rejected.
 #[derive(Debug, Clone, thiserror::Error)]
-pub(in crate::s3) enum Fault {
-    /// Where its payload was wrong, the payload's checker knows more.
+pub(in crate::s3) enum DocumentError {
+    /// The body could not be read. If payload verification failed, the verifier has the details.
     #[error("the request body is incomplete or exceeds {XML_BYTES_MAX} bytes")]
-    Unread,
+    Unreadable,
     #[error("the request body does not match its {0:?} checksum")]
-    Damaged(Algorithm),
+    ChecksumMismatch(Algorithm),
     #[error("{} is not implemented", .0.header())]
-    Unknown(Algorithm),
+    UnsupportedChecksum(Algorithm),
     #[error("CDATA is not supported; use escaped text")]
     Cdata,
 }
 
-impl Sent {
-    /// Gets between the codec and the document of a request, if it has one.
-    pub(in crate::s3) fn of(request: &mut Request<s3s::Body>, outcome: &Outcome) -> S3Result<Option<Self>> {
+impl RequestDocument {
+    /// If the request has a document, wraps its body so that it is verified and recorded when `s3s` reads it.
+    pub(in crate::s3) fn intercept(
+        request: &mut Request<s3s::Body>,
+        outcome: &Outcome,
+    ) -> S3Result<Option<Self>> {
         if !has_document(request) {
             return Ok(None);
         }
-        let (sent, stated) = (Self::default(), stated(request)?);
-        let (body, noted, outcome) = (mem::take(request.body_mut()), sent.clone(), outcome.clone());
+        let document = Self::default();
+        let declared = declared_checksums(request)?;
+        let body = mem::take(request.body_mut());
+        let slot = document.clone();
+        let outcome = outcome.clone();
         let read = async move {
-            let read = read(body, &stated, &outcome).await;
-            // It is read once.
-            drop(noted.0.set(read.clone()));
-            read
+            let result = read_and_verify(body, &declared, &outcome).await;
+            // The body is read only once, so the slot is still empty.
+            drop(slot.0.set(result.clone()));
+            result
         };
         *request.body_mut() = StreamingBlob::wrap(SyncStream::new(stream::once(read))).into();
-        request.extensions_mut().insert(sent.clone());
-        Ok(Some(sent))
+        request.extensions_mut().insert(document.clone());
+        Ok(Some(document))
     }
 
-    /// As the codec has read it; empty if it has not.
+    /// The document as passed to `s3s`, or an empty slice if it has not been read successfully.
     pub(super) fn text(&self) -> &[u8] {
         match self.0.get() {
             Some(Ok(text)) => text,
@@ -70,109 +77,118 @@ impl Sent {
         }
     }
 
-    /// Why it was refused, if it was. The codec knows only that it did not get it.
+    /// The error for a rejected document. `s3s` itself only sees that reading the body failed.
     pub(in crate::s3) fn failure(&self) -> Option<S3Error> {
-        let fault = self.0.get()?.as_ref().err()?;
-        let code = match fault {
-            Fault::Unread => S3ErrorCode::MaxMessageLengthExceeded,
-            Fault::Damaged(_) => S3ErrorCode::BadDigest,
-            Fault::Unknown(_) => S3ErrorCode::NotImplemented,
-            Fault::Cdata => S3ErrorCode::MalformedXML,
+        let error = self.0.get()?.as_ref().err()?;
+        let code = match error {
+            DocumentError::Unreadable => S3ErrorCode::MaxMessageLengthExceeded,
+            DocumentError::ChecksumMismatch(_) => S3ErrorCode::BadDigest,
+            DocumentError::UnsupportedChecksum(_) => S3ErrorCode::NotImplemented,
+            DocumentError::Cdata => S3ErrorCode::MalformedXML,
         };
-        Some(S3Error::with_message(code, fault.to_string()))
+        Some(S3Error::with_message(code, error.to_string()))
     }
 }
 
-/// Whether a request has a document, read as the codec reads it. What else is put to an object's address is its data, or a copy.
+/// Whether the body is a document, decoding the URI as `s3s` does. Any other PUT to an object is an upload or
+/// a copy.
 fn has_document(request: &Request<s3s::Body>) -> bool {
-    let is_setting = |pair: &str| {
+    let is_subresource = |pair: &str| {
         let name = decode_value(pair.split('=').next().unwrap_or_default());
-        name.is_some_and(|name| OF_OBJECTS.contains(&&*name))
+        name.is_some_and(|name| OBJECT_SUBRESOURCES.contains(&&*name))
     };
     match *request.method() {
         Method::POST => true,
         Method::PUT => {
-            is_about_bucket(request.uri())
-                || request.uri().query().unwrap_or_default().split('&').any(is_setting)
+            targets_bucket(request.uri())
+                || request.uri().query().unwrap_or_default().split('&').any(is_subresource)
         }
         _ => false,
     }
 }
 
-fn is_about_bucket(uri: &Uri) -> bool {
-    let path = decoded(uri.path()).unwrap_or_default();
+fn targets_bucket(uri: &Uri) -> bool {
+    let path = decode_path(uri.path()).unwrap_or_default();
     path.trim_start_matches('/').split_once('/').is_none_or(|(_, key)| key.is_empty())
 }
 
-/// What the headers of a request say of its document.
-fn stated(request: &Request<s3s::Body>) -> S3Result<Vec<Checksum>> {
-    // Who completes an upload says there what the object has.
-    let is_completion = request.method() == Method::POST && !is_about_bucket(request.uri());
-    let mut stated = Vec::new();
+/// The checksums that the request headers declare for the document.
+fn declared_checksums(request: &Request<s3s::Body>) -> S3Result<Vec<Checksum>> {
+    // In `CompleteMultipartUpload`, the checksum headers describe the object, not the body.
+    let is_completion = request.method() == Method::POST && !targets_bucket(request.uri());
+    let mut declared = Vec::new();
     for (name, value) in request.headers() {
         let value = value.to_str().unwrap_or_default();
         if name.as_str() == "content-md5" {
             let md5 = Algorithm::Md5.parse(value);
-            stated.push(md5.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidDigest))?);
+            declared.push(md5.ok_or_else(|| S3Error::new(S3ErrorCode::InvalidDigest))?);
         } else if let Some(algorithm) = Algorithm::of_header(name.as_str()).filter(|_| !is_completion) {
-            stated.push(checksum(algorithm, value)?);
+            declared.push(parse_checksum(algorithm, value)?);
         }
     }
-    Ok(stated)
+    Ok(declared)
 }
 
-async fn read(mut body: s3s::Body, stated: &[Checksum], outcome: &Outcome) -> Result<Bytes, Fault> {
-    let document = body.store_all_limited(XML_BYTES_MAX).await.map_err(|_broken| Fault::Unread)?;
+async fn read_and_verify(
+    mut body: s3s::Body,
+    declared: &[Checksum],
+    outcome: &Outcome,
+) -> Result<Bytes, DocumentError> {
+    let document =
+        body.store_all_limited(XML_BYTES_MAX).await.map_err(|_broken| DocumentError::Unreadable)?;
     let trailers = outcome.received().into_iter().flat_map(|received| &received.checksums);
-    for stated in stated.iter().chain(trailers) {
-        match compute(stated.algorithm, &document) {
-            None => return Err(Fault::Unknown(stated.algorithm)),
-            Some(value) if value != stated.value => return Err(Fault::Damaged(stated.algorithm)),
+    for declared in declared.iter().chain(trailers) {
+        match compute(declared.algorithm, &document) {
+            None => return Err(DocumentError::UnsupportedChecksum(declared.algorithm)),
+            Some(value) if value != declared.value => {
+                return Err(DocumentError::ChecksumMismatch(declared.algorithm));
+            }
             Some(_) => {}
         }
     }
-    readable(document)
+    normalize_document(document)
 }
 
-/// A document as the codec can read it.
-pub(in crate::s3) fn readable(document: Bytes) -> Result<Bytes, Fault> {
+/// Rewrites or rejects XML that `s3s` would misread.
+pub(in crate::s3) fn normalize_document(document: Bytes) -> Result<Bytes, DocumentError> {
     let text = std::str::from_utf8(&document).unwrap_or_default();
     // Policies are in JSON.
     if text.trim_start().starts_with('{') {
         return Ok(document);
     }
-    // The codec passes it over: `<Key>logs/<![CDATA[a]]></Key>` would delete another object.
+    // `s3s` skips CDATA, so `<Key>logs/<![CDATA[a]]></Key>` would delete the wrong object.
     if text.contains("<![CDATA[") {
-        return Err(Fault::Cdata);
+        return Err(DocumentError::Cdata);
     }
     if !text.contains("&#") {
         return Ok(document);
     }
-    let mut written = spelled_out(text).into_bytes();
-    // The codec compares the length with what was announced. Behind a document, spaces mean nothing.
-    written.resize(document.len(), b' ');
-    Ok(written.into())
+    let mut output = expand_supplementary_references(text).into_bytes();
+    // `s3s` checks the body against `Content-Length`, so pad it. Trailing spaces are insignificant in XML.
+    output.resize(document.len(), b' ');
+    Ok(output.into())
 }
 
-/// Writes characters beyond U+FFFF as themselves. The codec refuses most references to them, such as `&#128512;`.
-fn spelled_out(text: &str) -> String {
+/// Expands references to characters beyond U+FFFF, such as `&#128512;`, because `s3s` rejects most of them.
+fn expand_supplementary_references(text: &str) -> String {
     let mut parts = text.split("&#");
-    let mut written = parts.next().unwrap_or_default().to_owned();
+    let mut output = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let found = part.split_once(';').and_then(|(number, rest)| Some((far_character(number)?, rest)));
-        if let Some((character, rest)) = found {
-            written.push(character);
-            written.push_str(rest);
+        let reference =
+            part.split_once(';').and_then(|(number, rest)| Some((supplementary_character(number)?, rest)));
+        if let Some((character, rest)) = reference {
+            output.push(character);
+            output.push_str(rest);
         } else {
-            written.push_str("&#");
-            written.push_str(part);
+            output.push_str("&#");
+            output.push_str(part);
         }
     }
-    written
+    output
 }
 
 /// The character beyond U+FFFF that a reference names: `128512` or `x1F600` (XML 1.0 §4.1).
-fn far_character(number: &str) -> Option<char> {
+fn supplementary_character(number: &str) -> Option<char> {
     let (digits, radix) = number.strip_prefix('x').map_or((number, 10), |digits| (digits, 16));
     let code = u32::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+'))?;
     char::from_u32(code).filter(|character| *character > '\u{ffff}')
@@ -183,21 +199,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_characters_that_the_codec_does_not_know_are_spelled_out() {
-        for (text, wanted) in [
+    fn only_supplementary_references_are_expanded() {
+        for (text, expected) in [
             ("<Key>a&#128512;&#x1F600;</Key>", "<Key>a\u{1f600}\u{1f600}</Key>"),
             ("&#65536;&#x0010ffff;", "\u{10000}\u{10ffff}"),
             ("&#13;&#xFFFD;&#x26;&amp;#128512;", "&#13;&#xFFFD;&#x26;&amp;#128512;"),
             ("&#1114112;&#xD83D;&#+128512;&#X1F600;&#;", "&#1114112;&#xD83D;&#+128512;&#X1F600;&#;"),
             ("&#128512&#128512;&#", "&#128512\u{1f600}&#"),
         ] {
-            assert_eq!(spelled_out(text), wanted);
+            assert_eq!(expand_supplementary_references(text), expected);
         }
     }
 
     #[test]
-    fn data_of_an_object_is_no_document_however_its_address_is_written() {
-        for (method, uri, wanted) in [
+    fn has_document_excludes_object_data_in_any_uri_encoding() {
+        for (method, uri, expected) in [
             ("POST", "/photos?delete", true),
             ("PUT", "/photos", true),
             ("PUT", "/photos/?policy", true),
@@ -209,7 +225,7 @@ mod tests {
             ("GET", "/photos?tagging", false),
         ] {
             let request = Request::builder().method(method).uri(uri).body(s3s::Body::empty()).unwrap();
-            assert_eq!(has_document(&request), wanted, "{method} {uri}");
+            assert_eq!(has_document(&request), expected, "{method} {uri}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Requests whose query says that they are on something else than the object or the bucket itself: on a subresource, a version, or a
-//! part of an upload.
+//! Rejects requests that address a subresource, version or upload part but were routed to an operation on the
+//! object or bucket itself.
 //!
-//! The codec passes over what it does not know, and what lacks a parameter that belongs to it. It would put a part in the place of the
-//! whole object.
+//! `s3s` ignores unknown parameters and those that lack a companion parameter. Without these checks, a part
+//! could overwrite the whole object.
 
 use http::Method;
 use lightningstor_sigv4::decode_value;
@@ -10,57 +10,62 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use super::unsupported_feature;
 
-/// Parameters that choose another request, if all that belongs to them is there.
-const CHOOSING: [&str; 6] =
+/// Parameters that select a different operation when their companion parameters are present.
+const ROUTING_PARAMETERS: [&str; 6] =
     ["annotationName", "partNumber", "select-type", "uploadId", "uploads", "versionId"];
-/// Parameters that mean something only beside a subresource of a bucket. Some programs lose its word on the way, as it has no value.
-const OF_SUBRESOURCES: [&str; 5] =
+/// Parameters that are only meaningful with a bucket subresource. Some programs drop the subresource's own
+/// parameter because it has no value.
+const SUBRESOURCE_PARAMETERS: [&str; 5] =
     ["id", "key-marker", "max-uploads", "upload-id-marker", "version-id-marker"];
-/// Subresources of buckets that can be read, and that the codec does not know.
-const UNKNOWN: [&str; 2] = ["abac", "metadataConfiguration"];
+/// Readable bucket subresources that `s3s` does not recognize.
+const UNKNOWN_SUBRESOURCES: [&str; 2] = ["abac", "metadataConfiguration"];
 
-/// Names and values in the query. Names are as the codec reads them: `upload%49d` is `uploadId`.
+/// The query's names and values. Names are percent-decoded as in `s3s`: `upload%49d` is `uploadId`.
 fn parameters<T>(request: &S3Request<T>) -> impl Iterator<Item = (String, &str)> {
     let pairs = request.uri.query().unwrap_or_default().split('&');
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let named = pairs.map(|(name, value)| (decode_value(name).unwrap_or_default(), value));
-    named.filter(|(name, _)| !name.is_empty())
+    let decoded = pairs.map(|(name, value)| (decode_value(name).unwrap_or_default(), value));
+    decoded.filter(|(name, _)| !name.is_empty())
 }
 
-fn misplaced(name: &str) -> S3Error {
-    let words = format!("{name} is not valid for this request, or a related parameter is missing");
-    S3Error::with_message(S3ErrorCode::InvalidArgument, words)
+fn unexpected_parameter(name: &str) -> S3Error {
+    let message = format!("{name} is not valid for this request, or a related parameter is missing");
+    S3Error::with_message(S3ErrorCode::InvalidArgument, message)
 }
 
-/// Refuses a request that is not on the object or the bucket itself, such as `PUT /bucket/key?annotation`, or an `uploadId` without a
-/// `partNumber`. `own` are the parameters that it may have. Subresources stand in an address without a value; reads may have such words
-/// too, because pages use them to get around a browser's cache.
-pub(super) fn refuse_subresource<T>(request: &S3Request<T>, own: &[&str]) -> S3Result {
+/// Rejects a request that does not address the object or bucket itself, such as `PUT /bucket/key?annotation`
+/// or an `uploadId` without a `partNumber`. Parameters in `allowed` are exempt. A parameter without a value
+/// counts as a subresource, except in reads, where web pages use such parameters for cache busting.
+pub(super) fn refuse_subresource<T>(request: &S3Request<T>, allowed: &[&str]) -> S3Result {
     let is_read = matches!(request.method, Method::GET | Method::HEAD);
-    for (name, value) in parameters(request).filter(|(name, _)| !own.contains(&name.as_str())) {
-        if CHOOSING.contains(&name.as_str()) {
-            return Err(misplaced(&name));
+    for (name, value) in parameters(request).filter(|(name, _)| !allowed.contains(&name.as_str())) {
+        if ROUTING_PARAMETERS.contains(&name.as_str()) {
+            return Err(unexpected_parameter(&name));
         }
         unsupported_feature(&[(name.as_str(), value.is_empty() && !is_read)])?;
     }
     Ok(())
 }
 
-/// Refuses to make or delete a bucket for a request that says more than that, such as `DELETE /bucket?id=a`, which is to delete a configuration
-/// of the bucket. AWS passes over what begins with `x-`, and clients put such words there.
+/// Rejects `CreateBucket` or `DeleteBucket` with query parameters: `DELETE /bucket?id=a` is meant to delete a
+/// bucket configuration. Parameters that start with `x-` are allowed, because AWS ignores them and clients
+/// send them.
 pub(super) fn refuse_parameters<T>(request: &S3Request<T>) -> S3Result {
     refuse_subresource(request, &[])?;
-    let strange = parameters(request).find(|(name, _)| !name.to_ascii_lowercase().starts_with("x-"));
-    strange.map_or(Ok(()), |(name, _)| Err(misplaced(&name)))
+    let unexpected = parameters(request).find(|(name, _)| !name.to_ascii_lowercase().starts_with("x-"));
+    unexpected.map_or(Ok(()), |(name, _)| Err(unexpected_parameter(&name)))
 }
 
-/// Refuses to list the objects of a bucket for a request that wants to know something else of it.
-pub(super) fn refuse_other_list<T>(request: &S3Request<T>) -> S3Result {
+/// Rejects a request that was routed to `ListObjects` but addresses a bucket subresource.
+pub(super) fn refuse_misrouted_list<T>(request: &S3Request<T>) -> S3Result {
     for (name, value) in parameters(request) {
-        if OF_SUBRESOURCES.contains(&name.as_str()) {
-            return Err(misplaced(&name));
+        if SUBRESOURCE_PARAMETERS.contains(&name.as_str()) {
+            return Err(unexpected_parameter(&name));
         }
-        unsupported_feature(&[(name.as_str(), value.is_empty() && UNKNOWN.contains(&name.as_str()))])?;
+        unsupported_feature(&[(
+            name.as_str(),
+            value.is_empty() && UNKNOWN_SUBRESOURCES.contains(&name.as_str()),
+        )])?;
     }
     Ok(())
 }

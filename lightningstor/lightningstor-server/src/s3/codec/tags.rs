@@ -10,91 +10,96 @@ use s3s::{
     },
 };
 
-use super::{Answer, Codec, admitted, nothing, versions};
+use super::{Codec, OperationResult, authorized_bucket, not_configured, versions};
 use crate::{
     metadata::records::BucketRecord,
-    s3::access::{AccessRequest, Asked},
+    s3::access::{AccessRequest, RequestInfo},
     tags::{self, TagError, Tags},
 };
 
 impl From<TagError> for S3Error {
     fn from(error: TagError) -> Self {
         let code = match error {
-            TagError::Many { .. } => S3ErrorCode::Custom("BadRequest".into()),
-            TagError::Form(_) => S3ErrorCode::InvalidArgument,
+            TagError::TooMany { .. } => S3ErrorCode::Custom("BadRequest".into()),
+            TagError::Encoding(_) => S3ErrorCode::InvalidArgument,
             _ => S3ErrorCode::InvalidTag,
         };
-        let mut refused = Self::with_message(code, error.to_string());
-        refused.set_status_code(http::StatusCode::BAD_REQUEST);
-        refused
+        let mut s3_error = Self::with_message(code, error.to_string());
+        s3_error.set_status_code(http::StatusCode::BAD_REQUEST);
+        s3_error
     }
 }
 
-/// Tags as a client gives them.
-pub(super) fn given(set: Vec<Tag>, most: usize) -> S3Result<Tags> {
+/// Converts and validates the tag set of a request.
+pub(super) fn from_dto(set: Vec<Tag>, count_max: usize) -> S3Result<Tags> {
     let tags = set.into_iter().map(|Tag { key, value }| (key.unwrap_or_default(), value.unwrap_or_default()));
     let tags = tags.collect();
-    tags::check(&tags, most)?;
+    tags::check(&tags, count_max)?;
     Ok(tags)
 }
 
-/// Tags as a client sees them.
-pub(super) fn shown(tags: Tags) -> Vec<Tag> {
+pub(super) fn to_dto(tags: Tags) -> Vec<Tag> {
     tags.into_iter().map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect()
 }
 
 pub(super) async fn get_object_tagging(
     codec: &Codec,
     request: S3Request<GetObjectTaggingInput>,
-) -> Answer<GetObjectTaggingOutput> {
-    let bucket = admitted(&request)?;
-    let (key, version) = (&request.input.key, request.input.version_id.as_deref());
+) -> OperationResult<GetObjectTaggingOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let key = &request.input.key;
+    let version = request.input.version_id.as_deref();
     let head = versions::head(&codec.objects, &bucket, key, version).await?;
-    let (tag_set, version_id) = (shown(head.tags()), versions::shown(&bucket, &head.listed));
+    let tag_set = to_dto(head.tags());
+    let version_id = versions::response_id(&bucket, &head.summary);
     Ok(S3Response::new(GetObjectTaggingOutput { tag_set, version_id }))
 }
 
 pub(super) async fn put_object_tagging(
     codec: &Codec,
     request: S3Request<PutObjectTaggingInput>,
-) -> Answer<PutObjectTaggingOutput> {
-    let bucket = admitted(&request)?;
-    let (key, version) = (&*request.input.key, request.input.version_id.as_deref());
-    let tags = given(request.input.tagging.tag_set.clone(), tags::OF_OBJECT_MAX)?;
+) -> OperationResult<PutObjectTaggingOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let key = &*request.input.key;
+    let version = request.input.version_id.as_deref();
+    let tags = from_dto(request.input.tagging.tag_set.clone(), tags::OBJECT_TAGS_MAX)?;
     let action = if version.is_some() { "s3:PutObjectVersionTagging" } else { "s3:PutObjectTagging" };
-    let asked = Asked::of(&request).with_tags(&tags);
-    codec.access.check_one(&asked, &bucket, AccessRequest { action, key: Some(key), version }).await?;
-    let listed = codec.objects.set_tags(&bucket, key, versions::wanted(version)?, &tags).await?;
-    Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::shown(&bucket, &listed) }))
+    let context = RequestInfo::from_request(&request).with_tags(&tags);
+    codec
+        .access
+        .authorize_action(&context, &bucket, AccessRequest { action, key: Some(key), version })
+        .await?;
+    let listed = codec.objects.set_tags(&bucket, key, versions::parse_id(version)?, &tags).await?;
+    Ok(S3Response::new(PutObjectTaggingOutput { version_id: versions::response_id(&bucket, &listed) }))
 }
 
 pub(super) async fn delete_object_tagging(
     codec: &Codec,
     request: S3Request<DeleteObjectTaggingInput>,
-) -> Answer<DeleteObjectTaggingOutput> {
-    let bucket = admitted(&request)?;
-    let version = versions::wanted(request.input.version_id.as_deref())?;
+) -> OperationResult<DeleteObjectTaggingOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let version = versions::parse_id(request.input.version_id.as_deref())?;
     let listed = codec.objects.set_tags(&bucket, &request.input.key, version, &Tags::new()).await?;
-    Ok(S3Response::new(DeleteObjectTaggingOutput { version_id: versions::shown(&bucket, &listed) }))
+    Ok(S3Response::new(DeleteObjectTaggingOutput { version_id: versions::response_id(&bucket, &listed) }))
 }
 
 pub(super) async fn get_bucket_tagging(
     _codec: &Codec,
     request: S3Request<GetBucketTaggingInput>,
-) -> Answer<GetBucketTaggingOutput> {
-    let tags = admitted(&request)?.record.tags.clone();
+) -> OperationResult<GetBucketTaggingOutput> {
+    let tags = authorized_bucket(&request)?.record.tags.clone();
     if tags.is_empty() {
-        return nothing(S3ErrorCode::NoSuchTagSet);
+        return not_configured(S3ErrorCode::NoSuchTagSet);
     }
-    Ok(S3Response::new(GetBucketTaggingOutput { tag_set: shown(tags) }))
+    Ok(S3Response::new(GetBucketTaggingOutput { tag_set: to_dto(tags) }))
 }
 
 pub(super) async fn put_bucket_tagging(
     codec: &Codec,
     request: S3Request<PutBucketTaggingInput>,
-) -> Answer<PutBucketTaggingOutput> {
-    let bucket = admitted(&request)?;
-    let tags = given(request.input.tagging.tag_set, tags::OF_BUCKET_MAX)?;
+) -> OperationResult<PutBucketTaggingOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let tags = from_dto(request.input.tagging.tag_set, tags::BUCKET_TAGS_MAX)?;
     codec.objects.configure(&bucket, |record: &mut BucketRecord| record.tags = tags.clone()).await?;
     Ok(S3Response::new(PutBucketTaggingOutput {}))
 }
@@ -102,8 +107,8 @@ pub(super) async fn put_bucket_tagging(
 pub(super) async fn delete_bucket_tagging(
     codec: &Codec,
     request: S3Request<DeleteBucketTaggingInput>,
-) -> Answer<DeleteBucketTaggingOutput> {
-    let bucket = admitted(&request)?;
+) -> OperationResult<DeleteBucketTaggingOutput> {
+    let bucket = authorized_bucket(&request)?;
     codec.objects.configure(&bucket, |record: &mut BucketRecord| record.tags.clear()).await?;
     Ok(S3Response::new(DeleteBucketTaggingOutput {}))
 }

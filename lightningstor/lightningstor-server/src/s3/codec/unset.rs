@@ -1,5 +1,6 @@
-//! Settings that are not implemented. Each is answered as AWS does where nobody has set it, so that tools which look at all settings
-//! of a bucket go on. Tools also set them to what they are anyway, or delete them; only anything else is refused.
+//! Stubs for unimplemented bucket settings. Each returns what AWS returns when the setting is not configured,
+//! so that tools that read all of a bucket's settings keep working. Deleting a setting or setting it to its
+//! default succeeds. Any other value is rejected.
 
 use http::StatusCode;
 use s3s::{
@@ -11,30 +12,31 @@ use s3s::{
     },
 };
 
-use super::{Answer, Codec, unsupported_feature};
+use super::{Codec, OperationResult, unsupported_feature};
 
-/// Writes a method of the codec's trait, as `async_trait` would, that answers for each bucket the same.
+/// Defines methods of the `s3s` trait that return a fixed result for every bucket. The signatures match the
+/// expansion of `async_trait`.
 macro_rules! unset {
-    ($($method:ident($input:ident) -> $output:ident: $answer:expr;)+) => {
-        $(fn $method<'own, 'async_trait>(
-            &'own self,
+    ($($method:ident($input:ident) -> $output:ident: $result:expr;)+) => {
+        $(fn $method<'owner_identity, 'async_trait>(
+            &'owner_identity self,
             _request: S3Request<s3s::dto::$input>,
         ) -> BoxFuture<'async_trait, S3Result<S3Response<s3s::dto::$output>>>
         where
-            'own: 'async_trait,
+            'owner_identity: 'async_trait,
             Self: 'async_trait,
         {
             Box::pin(async move {
-                let answer: S3Result<s3s::dto::$output> = $answer;
-                answer.map(S3Response::new)
+                let result: S3Result<s3s::dto::$output> = $result;
+                result.map(S3Response::new)
             })
         })+
     };
 }
 pub(super) use unset;
 
-/// That there is no such setting.
-pub(super) fn nothing<T>(code: S3ErrorCode) -> Result<T, S3Error> {
+/// The 404 error for a setting that is not configured.
+pub(super) fn not_configured<T>(code: S3ErrorCode) -> Result<T, S3Error> {
     let mut error = S3Error::new(code);
     error.set_status_code(StatusCode::NOT_FOUND);
     Err(error)
@@ -43,7 +45,7 @@ pub(super) fn nothing<T>(code: S3ErrorCode) -> Result<T, S3Error> {
 pub(super) async fn put_bucket_logging(
     _codec: &Codec,
     request: S3Request<PutBucketLoggingInput>,
-) -> Answer<PutBucketLoggingOutput> {
+) -> OperationResult<PutBucketLoggingOutput> {
     unsupported_feature(&[(
         "per-bucket logging",
         request.input.bucket_logging_status.logging_enabled.is_some(),
@@ -54,16 +56,16 @@ pub(super) async fn put_bucket_logging(
 pub(super) async fn put_bucket_notification_configuration(
     _codec: &Codec,
     request: S3Request<PutBucketNotificationConfigurationInput>,
-) -> Answer<PutBucketNotificationConfigurationOutput> {
-    let is_any = request.input.notification_configuration != NotificationConfiguration::default();
-    unsupported_feature(&[("event notification", is_any)])?;
+) -> OperationResult<PutBucketNotificationConfigurationOutput> {
+    let has_notifications = request.input.notification_configuration != NotificationConfiguration::default();
+    unsupported_feature(&[("event notification", has_notifications)])?;
     Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
 }
 
 pub(super) async fn put_bucket_request_payment(
     _codec: &Codec,
     request: S3Request<PutBucketRequestPaymentInput>,
-) -> Answer<PutBucketRequestPaymentOutput> {
+) -> OperationResult<PutBucketRequestPaymentOutput> {
     let payer = request.input.request_payment_configuration.payer;
     unsupported_feature(&[("Requester Pays", payer.as_str() != Payer::BUCKET_OWNER)])?;
     Ok(S3Response::new(PutBucketRequestPaymentOutput {}))

@@ -1,4 +1,4 @@
-//! Uploads in parts.
+//! Multipart uploads.
 
 use http::HeaderMap;
 use lightningstor_sigv4::encode_value;
@@ -14,14 +14,14 @@ use s3s::{
 };
 
 use super::{
-    Answer, Codec, PAGE_MAX, acls, admitted,
+    Codec, OperationResult, PAGE_MAX, acls, authorized_bucket,
     checksums::Checksums,
     condition, encryption, headers,
-    incoming::{Incoming, checksum_of, checksum_of_all},
+    incoming::{Incoming, declared_object_checksum, declared_part_checksum},
     invalid,
-    lists::{Encoding, common, some},
+    lists::{Encoding, common_prefixes, non_empty},
     outcome, page_size,
-    reads::{expiration, signed},
+    reads::{expiration, saturating_i64},
     times::timestamp,
     versions,
 };
@@ -32,11 +32,11 @@ use crate::{
         head::{ChecksumKind, STORAGE_CLASS},
         records::UploadRecord,
     },
-    objects::{PART_NUMBER_MAX, PendingUpload, RequestedObject, RequestedPart, Upload},
-    s3::{Address, hosts::root, opaque_headers},
+    objects::{PART_NUMBER_MAX, RequestedObject, RequestedPart, Upload, UploadQuery},
+    s3::{OriginalUri, hosts::base_url, opaque_headers},
 };
 
-pub(super) fn number(part: i32) -> S3Result<u16> {
+pub(super) fn parse_part_number(part: i32) -> S3Result<u16> {
     let number = u16::try_from(part).ok().filter(|number| (1..=PART_NUMBER_MAX).contains(number));
     number.ok_or_else(|| invalid("Part number must be an integer between 1 and 10000, inclusive"))
 }
@@ -44,19 +44,20 @@ pub(super) fn number(part: i32) -> S3Result<u16> {
 pub(super) async fn create_multipart_upload(
     codec: &Codec,
     mut request: S3Request<CreateMultipartUploadInput>,
-) -> Answer<CreateMultipartUploadOutput> {
+) -> OperationResult<CreateMultipartUploadOutput> {
     opaque_headers::restore(&mut request);
-    let (bucket, input) = (admitted(&request)?, &request.input);
-    let about = headers::about(&request, &bucket)?;
-    let named = input.checksum_algorithm.as_ref().map(|wanted| {
-        let words = format!("{} is not implemented", wanted.as_str());
-        let kind = ChecksumKind::named(wanted.as_str());
-        kind.ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, words))
+    let bucket = authorized_bucket(&request)?;
+    let input = &request.input;
+    let details = headers::object_details(&request, &bucket)?;
+    let parsed_kind = input.checksum_algorithm.as_ref().map(|algorithm| {
+        let message = format!("{} is not implemented", algorithm.as_str());
+        let kind = ChecksumKind::from_name(algorithm.as_str());
+        kind.ok_or_else(|| S3Error::with_message(S3ErrorCode::NotImplemented, message))
     });
-    let kind = named.transpose()?;
-    let wanted = input.checksum_type.as_ref().map(ChecksumType::as_str);
-    // As with AWS: only CRCs can be put together, and CRC64NVME always is.
-    let is_composite = match (kind, wanted) {
+    let kind = parsed_kind.transpose()?;
+    let requested_type = input.checksum_type.as_ref().map(ChecksumType::as_str);
+    // As in AWS, only CRCs can be combined into a full-object checksum, and CRC64NVME always is.
+    let is_composite = match (kind, requested_type) {
         (None | Some(ChecksumKind::Crc64Nvme), None | Some(ChecksumType::FULL_OBJECT)) => false,
         (Some(ChecksumKind::Crc32 | ChecksumKind::Crc32c), Some(ChecksumType::FULL_OBJECT)) => false,
         (Some(kind), None | Some(ChecksumType::COMPOSITE)) if kind != ChecksumKind::Crc64Nvme => true,
@@ -67,15 +68,16 @@ pub(super) async fn create_multipart_upload(
             ));
         }
     };
-    // It counts when it is completed. Nobody has to send gigabytes to a bucket that is full already.
+    // The object counts against the quota on completion. Check now too, so that the client does not send
+    // gigabytes to a bucket that is already full.
     codec.objects.admit(&bucket, &input.key, 1).await?;
-    let sealed = codec.objects.seal(&bucket, encryption::wanted(&request)?)?;
-    let told = encryption::told(sealed.as_ref(), &request.headers);
+    let sealed = codec.objects.new_encryption_info(&bucket, encryption::requested(&request)?)?;
+    let response_headers = encryption::response_headers(sealed.as_ref(), &request.headers);
     let record = UploadRecord {
         key: input.key.clone(),
-        headers: about.headers.into_iter().map(|field| (field.name, field.value)).collect(),
-        lock: about.lock,
-        acl: about.acl,
+        headers: details.headers.into_iter().map(|field| (field.name, field.value)).collect(),
+        lock: details.lock,
+        acl: details.acl,
         sealed,
         checksum: kind.map(ChecksumKind::name).unwrap_or_default().to_owned(),
         is_composite,
@@ -91,49 +93,52 @@ pub(super) async fn create_multipart_upload(
         key: Some(input.key.clone()),
         upload_id: Some(id.simple().to_string()),
         checksum_algorithm: kind.map(|kind| ChecksumAlgorithm::from(kind.name().to_owned())),
-        checksum_type: kind.map(|_| kind_of_checksum(is_composite)),
+        checksum_type: kind.map(|_| checksum_type_to_dto(is_composite)),
         ..CreateMultipartUploadOutput::default()
     };
-    Ok(S3Response::with_headers(output, told))
+    Ok(S3Response::with_headers(output, response_headers))
 }
 
 /// The lifecycle rule that will abort an upload, and when.
 fn abort_rule(bucket: &Bucket, upload: &UploadRecord) -> Option<(String, Timestamp)> {
-    let (rule, at) = lifecycle::abort_of(&bucket.record.lifecycle, &upload.key, upload.created_unix_ms)?;
-    Some((encode_value(rule), timestamp(at)))
+    let (rule, abort_ms) =
+        lifecycle::earliest_abort(&bucket.record.lifecycle, &upload.key, upload.created_unix_ms)?;
+    Some((encode_value(rule), timestamp(abort_ms)))
 }
 
-fn kind_of_checksum(is_composite: bool) -> ChecksumType {
+fn checksum_type_to_dto(is_composite: bool) -> ChecksumType {
     ChecksumType::from_static(if is_composite { ChecksumType::COMPOSITE } else { ChecksumType::FULL_OBJECT })
 }
 
 pub(super) async fn upload_part(
     codec: &Codec,
     mut request: S3Request<UploadPartInput>,
-) -> Answer<UploadPartOutput> {
+) -> OperationResult<UploadPartOutput> {
     let incoming = Incoming::try_from(&mut request.input)?;
     let input = &request.input;
-    let number = number(input.part_number)?;
-    let bucket = admitted(&request)?;
+    let number = parse_part_number(input.part_number)?;
+    let bucket = authorized_bucket(&request)?;
     let upload = codec.objects.upload(&bucket, &input.key, &input.upload_id).await?;
-    let (kept, chosen) = (Some(upload.kind()), upload.chosen());
+    let stored_kind = Some(upload.checksum_kind());
+    let requested_kind = upload.requested_checksum();
     let sealed = upload.record.sealed.clone();
-    let sealer = codec.objects.sealer(sealed.as_ref(), encryption::key(&request)?.as_ref())?;
-    let arrived = incoming.receive(&codec.objects, &outcome(&request), kept, chosen, sealer).await?;
-    let listed = codec.objects.put_part(&bucket, upload, number, &arrived).await?;
+    let sealer = codec.objects.sealer(sealed.as_ref(), encryption::customer_key(&request)?.as_ref())?;
+    let data =
+        incoming.receive(&codec.objects, &outcome(&request), stored_kind, requested_kind, sealer).await?;
+    let listed = codec.objects.put_part(&bucket, upload, number, &data).await?;
     let e_tag = Some(ETag::Strong(listed.etag()));
     let mut output = UploadPartOutput { e_tag, ..UploadPartOutput::default() };
-    let checksum = &arrived.computed.checked;
-    Checksums::of(checksum.kind, &checksum.value).tell_uploaded(&mut output);
-    Ok(S3Response::with_headers(output, encryption::told(sealed.as_ref(), &request.headers)))
+    let checksum = &data.digests.client;
+    Checksums::new(checksum.kind, &checksum.value).set_on_upload_part(&mut output);
+    Ok(S3Response::with_headers(output, encryption::response_headers(sealed.as_ref(), &request.headers)))
 }
 
 pub(super) async fn abort_multipart_upload(
     codec: &Codec,
     request: S3Request<AbortMultipartUploadInput>,
-) -> Answer<AbortMultipartUploadOutput> {
+) -> OperationResult<AbortMultipartUploadOutput> {
     let input = &request.input;
-    let bucket = admitted(&request)?;
+    let bucket = authorized_bucket(&request)?;
     if let Some(initiated) = &input.if_match_initiated_time {
         let upload = codec.objects.upload(&bucket, &input.key, &input.upload_id).await?;
         if timestamp(upload.record.created_unix_ms) != *initiated {
@@ -144,78 +149,83 @@ pub(super) async fn abort_multipart_upload(
     Ok(S3Response::new(AbortMultipartUploadOutput::default()))
 }
 
-fn wanted(part: &CompletedPart) -> S3Result<RequestedPart> {
+fn parse_completed_part(part: &CompletedPart) -> S3Result<RequestedPart> {
     Ok(RequestedPart {
-        number: number(part.part_number.unwrap_or_default())?,
+        number: parse_part_number(part.part_number.unwrap_or_default())?,
         etag: part.e_tag.as_ref().map(|etag| etag.value().to_owned()),
-        checksum: checksum_of(part)?,
+        checksum: declared_part_checksum(part)?,
     })
 }
 
-/// Where an object is, as the client has addressed it.
+/// The object's URL, in the form that the client used.
 fn location<T>(request: &S3Request<T>) -> String {
-    let Address(sent) = request.extensions.get().cloned().unwrap_or_else(|| Address(request.uri.clone()));
-    root(&request.extensions, &request.headers) + sent.path()
+    let OriginalUri(original_uri) =
+        request.extensions.get().cloned().unwrap_or_else(|| OriginalUri(request.uri.clone()));
+    base_url(&request.extensions, &request.headers) + original_uri.path()
 }
 
 pub(super) async fn complete_multipart_upload(
     codec: &Codec,
     request: S3Request<CompleteMultipartUploadInput>,
-) -> Answer<CompleteMultipartUploadOutput> {
-    let (bucket, location) = (admitted(&request)?, location(&request));
+) -> OperationResult<CompleteMultipartUploadOutput> {
+    let bucket = authorized_bucket(&request)?;
+    let location = location(&request);
     let input = request.input;
     let condition = condition(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let checksum = checksum_of_all(&input)?;
+    let checksum = declared_object_checksum(&input)?;
     let bytes = input.mpu_object_size.map(|bytes| u64::try_from(bytes).unwrap_or_default());
     let parts = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
     if parts.len() > usize::from(PART_NUMBER_MAX) {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
-    let parts = parts.iter().map(wanted).collect::<S3Result<Vec<_>>>()?;
-    let wanted = RequestedObject { parts, checksum, bytes };
+    let parts = parts.iter().map(parse_completed_part).collect::<S3Result<Vec<_>>>()?;
+    let requested_object = RequestedObject { parts, checksum, bytes };
     let (etag, head) =
-        codec.objects.complete(&bucket, &input.key, &input.upload_id, &wanted, &condition).await?;
+        codec.objects.complete(&bucket, &input.key, &input.upload_id, &requested_object, &condition).await?;
     let mut output = CompleteMultipartUploadOutput {
         location: Some(location),
         expiration: head
             .as_ref()
-            .and_then(|head| expiration(&bucket.record.lifecycle, &input.key, &head.listed, || head.tags())),
+            .and_then(|head| expiration(&bucket.record.lifecycle, &input.key, &head.summary, || head.tags())),
         bucket: Some(input.bucket),
         key: Some(input.key),
         e_tag: Some(ETag::Strong(etag)),
         ..CompleteMultipartUploadOutput::default()
     };
-    let mut told = HeaderMap::new();
+    let mut response_headers = HeaderMap::new();
     if let Some(head) = head {
-        output.version_id = versions::written(&head.listed);
-        Checksums::of_head(&head).tell_completed(&mut output);
-        told = encryption::told(head.details.sealed.as_ref(), &told);
+        output.version_id = versions::write_response_id(&head.summary);
+        Checksums::from_head(&head).set_on_complete_upload(&mut output);
+        response_headers = encryption::response_headers(head.details.encryption.as_ref(), &response_headers);
     }
-    Ok(S3Response::with_headers(output, told))
+    Ok(S3Response::with_headers(output, response_headers))
 }
 
-pub(super) async fn list_parts(codec: &Codec, request: S3Request<ListPartsInput>) -> Answer<ListPartsOutput> {
-    let bucket = admitted(&request)?;
+pub(super) async fn list_parts(
+    codec: &Codec,
+    request: S3Request<ListPartsInput>,
+) -> OperationResult<ListPartsOutput> {
+    let bucket = authorized_bucket(&request)?;
     let owner = acls::owner(&bucket.record.project);
     let input = request.input;
     let upload = codec.objects.upload(&bucket, &input.key, &input.upload_id).await?;
-    let behind = u16::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or(u16::MAX);
+    let marker = u16::try_from(input.part_number_marker.unwrap_or_default()).unwrap_or(u16::MAX);
     let limit = page_size("max-parts", input.max_parts)?;
-    let (parts, is_truncated) = codec.objects.parts(upload.id, behind, limit).await?;
+    let (parts, is_truncated) = codec.objects.parts(upload.id, marker, limit).await?;
     let last = parts.last().map(|(number, _)| i32::from(*number));
     let parts = parts.into_iter().map(|(number, head)| {
         let mut part = Part {
             part_number: Some(number.into()),
-            size: Some(signed(head.listed.bytes)),
-            e_tag: Some(ETag::Strong(head.listed.etag())),
-            last_modified: Some(timestamp(head.listed.modified_unix_ms)),
+            size: Some(saturating_i64(head.summary.bytes)),
+            e_tag: Some(ETag::Strong(head.summary.etag())),
+            last_modified: Some(timestamp(head.summary.modified_unix_ms)),
             ..Part::default()
         };
-        Checksums::of_head(&head).tell_part(&mut part);
+        Checksums::from_head(&head).set_on_part(&mut part);
         part
     });
     let MultipartUpload { checksum_algorithm, checksum_type, initiator, owner, storage_class, .. } =
-        shown(&upload, Encoding::default(), &owner);
+        upload_to_dto(&upload, Encoding::default(), &owner);
     let (abort_rule_id, abort_date) = abort_rule(&bucket, &upload.record).unzip();
     Ok(S3Response::new(ListPartsOutput {
         abort_rule_id,
@@ -230,58 +240,58 @@ pub(super) async fn list_parts(codec: &Codec, request: S3Request<ListPartsInput>
         key: Some(input.key),
         upload_id: Some(input.upload_id),
         max_parts: Some(i32::try_from(limit).unwrap_or(PAGE_MAX)),
-        part_number_marker: Some(behind.into()),
+        part_number_marker: Some(marker.into()),
         is_truncated: Some(is_truncated),
         next_part_number_marker: last.filter(|_| is_truncated),
         ..ListPartsOutput::default()
     }))
 }
 
-/// What a client sees of an upload that was begun.
-fn shown(upload: &Upload, encoding: Encoding, owner: &Owner) -> MultipartUpload {
-    let chosen = upload.chosen();
+/// Describes an in-progress upload for a listing.
+fn upload_to_dto(upload: &Upload, encoding: Encoding, owner: &Owner) -> MultipartUpload {
+    let requested_kind = upload.requested_checksum();
     let class = upload.record.headers.iter().find(|(name, _)| name == STORAGE_CLASS);
     MultipartUpload {
-        key: Some(encoding.text(upload.record.key.clone())),
+        key: Some(encoding.encode(upload.record.key.clone())),
         upload_id: Some(upload.id.simple().to_string()),
         initiated: Some(timestamp(upload.record.created_unix_ms)),
         initiator: Some(Initiator { id: owner.id.clone(), display_name: owner.display_name.clone() }),
         owner: Some(owner.clone()),
         storage_class: Some(class.map_or(StorageClass::STANDARD, |(_, class)| class).to_owned().into()),
-        checksum_algorithm: chosen.map(|kind| ChecksumAlgorithm::from_static(kind.name())),
-        checksum_type: chosen.map(|_| kind_of_checksum(upload.record.is_composite)),
+        checksum_algorithm: requested_kind.map(|kind| ChecksumAlgorithm::from_static(kind.name())),
+        checksum_type: requested_kind.map(|_| checksum_type_to_dto(upload.record.is_composite)),
     }
 }
 
 pub(super) async fn list_multipart_uploads(
     codec: &Codec,
     request: S3Request<ListMultipartUploadsInput>,
-) -> Answer<ListMultipartUploadsOutput> {
-    let bucket = admitted(&request)?;
+) -> OperationResult<ListMultipartUploadsOutput> {
+    let bucket = authorized_bucket(&request)?;
     let owner = acls::owner(&bucket.record.project);
     let input = request.input;
-    let encoding = Encoding::of(input.encoding_type.as_ref())?;
+    let encoding = Encoding::parse(input.encoding_type.as_ref())?;
     let id = input.upload_id_marker.as_ref().and_then(|id| id.parse().ok());
-    let wanted = PendingUpload {
+    let query = UploadQuery {
         prefix: input.prefix.unwrap_or_default(),
-        delimiter: some(input.delimiter),
-        behind: some(input.key_marker.clone()).map(|key| (key, id)),
+        delimiter: non_empty(input.delimiter),
+        start_after: non_empty(input.key_marker.clone()).map(|key| (key, id)),
         limit: page_size("max-uploads", input.max_uploads)?,
     };
-    let page = codec.objects.begun(&bucket, &wanted).await?;
+    let page = codec.objects.list_uploads(&bucket, &query).await?;
     let (next_key, next_id) = page.last.unzip();
-    let uploads = page.uploads.iter().map(|upload| shown(upload, encoding, &owner));
+    let uploads = page.uploads.iter().map(|upload| upload_to_dto(upload, encoding, &owner));
     Ok(S3Response::new(ListMultipartUploadsOutput {
         uploads: Some(uploads.collect()),
-        common_prefixes: common(page.prefixes, encoding),
+        common_prefixes: common_prefixes(page.prefixes, encoding),
         is_truncated: Some(next_key.is_some()),
-        next_key_marker: next_key.map(|key| encoding.text(key)),
+        next_key_marker: next_key.map(|key| encoding.encode(key)),
         next_upload_id_marker: next_id.flatten().map(|id| id.simple().to_string()),
         bucket: Some(input.bucket),
-        prefix: Some(encoding.text(wanted.prefix)),
-        delimiter: wanted.delimiter.map(|delimiter| encoding.text(delimiter)),
-        max_uploads: Some(i32::try_from(wanted.limit).unwrap_or(PAGE_MAX)),
-        key_marker: Some(encoding.text(input.key_marker.unwrap_or_default())),
+        prefix: Some(encoding.encode(query.prefix)),
+        delimiter: query.delimiter.map(|delimiter| encoding.encode(delimiter)),
+        max_uploads: Some(i32::try_from(query.limit).unwrap_or(PAGE_MAX)),
+        key_marker: Some(encoding.encode(input.key_marker.unwrap_or_default())),
         upload_id_marker: input.upload_id_marker,
         encoding_type: input.encoding_type,
         ..ListMultipartUploadsOutput::default()

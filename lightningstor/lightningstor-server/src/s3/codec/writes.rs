@@ -1,4 +1,4 @@
-//! Objects written in one piece, and deleted.
+//! `PutObject`, `DeleteObject` and `DeleteObjects`.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -13,62 +13,64 @@ use s3s::{
 use time::OffsetDateTime;
 
 use super::{
-    Answer, Codec, admitted, checksums::Checksums, condition, encryption, headers, incoming::Incoming, locks,
-    outcome, reads, refuse_subresource, unsupported_feature, versions,
+    Codec, OperationResult, authorized_bucket, checksums::Checksums, condition, encryption, headers,
+    incoming::Incoming, locks, outcome, reads, refuse_subresource, unsupported_feature, versions,
 };
 use crate::{
     catalog::Bucket,
     objects::Condition,
     s3::{
-        access::{AccessRequest, Asked},
+        access::{AccessRequest, RequestInfo},
         opaque_headers,
     },
 };
 
-/// Deletes of one request that are under way together.
-const DELETES_AT_ONCE: usize = 64;
+/// The maximum number of concurrent deletes within one request.
+const DELETE_CONCURRENCY: usize = 64;
 
-/// Whether XML can say a character (XML 1.0 §2.2). An answer with another one could not be read at all.
-fn is_in_xml(character: char) -> bool {
+/// Whether XML can represent the character (XML 1.0 §2.2). Any other character would make the whole response
+/// unparsable.
+fn is_xml_char(character: char) -> bool {
     !matches!(character, '\0'..='\u{8}' | '\u{b}' | '\u{c}' | '\u{e}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}')
 }
 
 pub(super) async fn put_object(
     codec: &Codec,
     mut request: S3Request<PutObjectInput>,
-) -> Answer<PutObjectOutput> {
+) -> OperationResult<PutObjectOutput> {
     refuse_subresource(&request, &[])?;
     opaque_headers::restore(&mut request);
     let incoming = Incoming::try_from(&mut request.input)?;
     let input = &request.input;
     unsupported_feature(&[("appending", input.write_offset_bytes.is_some())])?;
-    let bucket = admitted(&request)?;
-    let about = headers::about(&request, &bucket)?;
+    let bucket = authorized_bucket(&request)?;
+    let details = headers::object_details(&request, &bucket)?;
     let condition = condition(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let bytes = input.content_length.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
     codec.objects.admit(&bucket, &input.key, bytes).await?;
-    let sealed = codec.objects.seal(&bucket, encryption::wanted(&request)?)?;
-    let sealer = codec.objects.sealer(sealed.as_ref(), encryption::key(&request)?.as_ref())?;
+    let sealed = codec.objects.new_encryption_info(&bucket, encryption::requested(&request)?)?;
+    let sealer = codec.objects.sealer(sealed.as_ref(), encryption::customer_key(&request)?.as_ref())?;
     let system = codec.objects.for_system(&bucket);
     let objects = system.as_deref().unwrap_or(&codec.objects);
-    let arrived = incoming.receive(objects, &outcome(&request), None, None, sealer).await?;
-    let (checksum, record) = (arrived.computed.checked.clone(), Arc::clone(&bucket.record));
-    let listed = codec.objects.put(bucket, &input.key, arrived, about, &condition).await?;
+    let data = incoming.receive(objects, &outcome(&request), None, None, sealer).await?;
+    let checksum = data.digests.client.clone();
+    let record = Arc::clone(&bucket.record);
+    let listed = codec.objects.put(bucket, &input.key, data, details, &condition).await?;
     let tags = || headers::tags(&request.headers);
     let mut output = PutObjectOutput {
         e_tag: Some(ETag::Strong(listed.etag())),
         expiration: reads::expiration(&record.lifecycle, &input.key, &listed, tags),
-        version_id: versions::written(&listed),
+        version_id: versions::write_response_id(&listed),
         ..PutObjectOutput::default()
     };
-    Checksums::of(checksum.kind, &checksum.value).tell_put(&mut output);
-    Ok(S3Response::with_headers(output, encryption::told(sealed.as_ref(), &request.headers)))
+    Checksums::new(checksum.kind, &checksum.value).set_on_put(&mut output);
+    Ok(S3Response::with_headers(output, encryption::response_headers(sealed.as_ref(), &request.headers)))
 }
 
 pub(super) async fn delete_object(
     codec: &Codec,
     request: S3Request<DeleteObjectInput>,
-) -> Answer<DeleteObjectOutput> {
+) -> OperationResult<DeleteObjectOutput> {
     refuse_subresource(&request, &["versionId"])?;
     let input = &request.input;
     let condition = with_attributes(
@@ -76,13 +78,16 @@ pub(super) async fn delete_object(
         input.if_match_size,
         input.if_match_last_modified_time.as_ref(),
     );
-    let bucket = admitted(&request)?;
-    let bypasses = locks::bypasses(codec, &Asked::of(&request), &bucket, &input.key).await?;
-    let (key, version) = (&input.key, input.version_id.as_deref());
-    let removed = versions::delete(&codec.objects, bucket, key, version, &condition, bypasses).await?;
+    let bucket = authorized_bucket(&request)?;
+    let bypass_governance =
+        locks::bypasses_governance(codec, &RequestInfo::from_request(&request), &bucket, &input.key).await?;
+    let key = &input.key;
+    let version = input.version_id.as_deref();
+    let deletion =
+        versions::delete(&codec.objects, bucket, key, version, &condition, bypass_governance).await?;
     Ok(S3Response::new(DeleteObjectOutput {
-        delete_marker: removed.is_marker.then_some(true),
-        version_id: removed.version,
+        delete_marker: deletion.is_marker.then_some(true),
+        version_id: deletion.version,
         ..DeleteObjectOutput::default()
     }))
 }
@@ -90,69 +95,77 @@ pub(super) async fn delete_object(
 pub(super) async fn delete_objects(
     codec: &Codec,
     request: S3Request<DeleteObjectsInput>,
-) -> Answer<DeleteObjectsOutput> {
-    let bucket = admitted(&request)?;
+) -> OperationResult<DeleteObjectsOutput> {
+    let bucket = authorized_bucket(&request)?;
     let quiet = request.input.delete.quiet == Some(true);
     let objects = &request.input.delete.objects;
     if objects.len() > 1_000 {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
     }
-    let asked = Asked::of(&request);
-    let deletes = once(objects).into_iter().map(|object| delete_one(codec, &asked, bucket.clone(), object));
-    // Futures that borrow the request are gathered first: a closure over them would have to be good for any request.
+    let context = RequestInfo::from_request(&request);
+    let deletes =
+        deduplicate(objects).into_iter().map(|object| delete_one(codec, &context, bucket.clone(), object));
+    // Collect the futures first. They borrow the request, and a closure held by the stream would have to be
+    // valid for every lifetime.
     let outcomes: Vec<_> =
-        stream::iter(deletes.collect::<Vec<_>>()).buffered(DELETES_AT_ONCE).collect().await;
-    let (mut deleted, mut errors) = (Vec::new(), Vec::new());
+        stream::iter(deletes.collect::<Vec<_>>()).buffered(DELETE_CONCURRENCY).collect().await;
+    let mut deleted = Vec::new();
+    let mut errors = Vec::new();
     for outcome in outcomes {
         match outcome {
-            Ok((key, _)) if quiet || !key.chars().all(is_in_xml) => drop(key),
-            Ok((key, removed)) => deleted.push(removed.told(key)),
+            Ok((key, _)) if quiet || !key.chars().all(is_xml_char) => drop(key),
+            Ok((key, deletion)) => deleted.push(deletion.into_dto(key)),
             Err(error) => errors.push(error),
         }
     }
-    let (deleted, errors) = (Some(deleted), (!errors.is_empty()).then_some(errors));
+    let deleted = Some(deleted);
+    let errors = (!errors.is_empty()).then_some(errors);
     Ok(S3Response::new(DeleteObjectsOutput { deleted, errors, ..DeleteObjectsOutput::default() }))
 }
 
-/// An object that is named twice is deleted once, and gets one delete marker.
-fn once(objects: &[ObjectIdentifier]) -> Vec<&ObjectIdentifier> {
-    let mut named = HashSet::new();
-    objects.iter().filter(|object| named.insert((&object.key, &object.version_id))).collect()
+/// Removes duplicates, so that an object that is listed twice gets only one delete marker.
+fn deduplicate(objects: &[ObjectIdentifier]) -> Vec<&ObjectIdentifier> {
+    let mut seen = HashSet::new();
+    objects.iter().filter(|object| seen.insert((&object.key, &object.version_id))).collect()
 }
 
 async fn delete_one(
     codec: &Codec,
-    asked: &Asked<'_>,
+    context: &RequestInfo<'_>,
     bucket: Bucket,
     object: &ObjectIdentifier,
-) -> Result<(String, versions::Removed), Error> {
-    let (key, version) = (object.key.clone(), object.version_id.as_deref());
+) -> Result<(String, versions::DeleteOutcome), Error> {
+    let key = object.key.clone();
+    let version = object.version_id.as_deref();
     let condition = object.e_tag.as_ref().map(|etag| match etag.value() {
         "*" => Condition::Present,
         etag => Condition::Etag(etag.to_owned()),
     });
     let action = if version.is_some() { "s3:DeleteObjectVersion" } else { "s3:DeleteObject" };
-    let removed = async {
+    let deletion = async {
         check_key(&key)?;
 
-        codec.access.check_one(asked, &bucket, AccessRequest { action, key: Some(&key), version }).await?;
-        let bypasses = locks::bypasses(codec, asked, &bucket, &key).await?;
+        codec
+            .access
+            .authorize_action(context, &bucket, AccessRequest { action, key: Some(&key), version })
+            .await?;
+        let bypass_governance = locks::bypasses_governance(codec, context, &bucket, &key).await?;
         let condition =
             with_attributes(condition.unwrap_or_default(), object.size, object.last_modified_time.as_ref());
-        versions::delete(&codec.objects, bucket.clone(), &key, version, &condition, bypasses).await
+        versions::delete(&codec.objects, bucket.clone(), &key, version, &condition, bypass_governance).await
     };
-    match removed.await {
-        Ok(removed) => Ok((key, removed)),
+    match deletion.await {
+        Ok(deletion) => Ok((key, deletion)),
         Err(error) => Err(Error {
             code: Some(error.code().as_str().to_owned()),
             message: error.message().map(str::to_owned),
-            key: Some(key.replace(|character: char| !is_in_xml(character), "\u{fffd}")),
+            key: Some(key.replace(|character: char| !is_xml_char(character), "\u{fffd}")),
             version_id: object.version_id.clone(),
         }),
     }
 }
 
-/// Refuses a key that no object can have. Those in addresses are checked by the codec.
+/// Rejects an invalid key in the request body. `s3s` only validates keys in the URL.
 fn check_key(key: &str) -> S3Result {
     match key {
         "" => Err(S3Error::new(S3ErrorCode::UserKeyMustBeSpecified)),
@@ -161,8 +174,8 @@ fn check_key(key: &str) -> S3Result {
     }
 }
 
-/// Adds the size and the modification time that a deletion requires.
+/// Adds a delete's size and modification time preconditions.
 fn with_attributes(condition: Condition, bytes: Option<i64>, modified: Option<&Timestamp>) -> Condition {
-    let modified_unix_s = modified.map(|at| OffsetDateTime::from(at.clone()).unix_timestamp());
+    let modified_unix_s = modified.map(|time| OffsetDateTime::from(time.clone()).unix_timestamp());
     Condition::Attributes { bytes, modified_unix_s, and: Box::new(condition) }
 }

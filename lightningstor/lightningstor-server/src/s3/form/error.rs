@@ -8,30 +8,30 @@ use s3s::{S3Error, S3ErrorCode};
 
 use super::FIELDS_MAX;
 
-/// Why nothing of a form is stored. Clones are of the same error.
+/// The reason why a form upload was rejected.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(super) enum FormError {
     #[error("the Content-Type has no boundary of 1 to 70 characters")]
     Boundary,
     #[error("a form part has no field name, or its headers exceed 4 KiB")]
-    Head,
+    PartHeaders,
     #[error("the form is not UTF-8")]
-    Text,
+    NotUtf8,
     #[error("the form ends before its last boundary")]
-    Cut,
+    Truncated,
     #[error("the form did not arrive")]
-    Sender(#[source] Arc<dyn std::error::Error + Send + Sync>),
-    /// Mostly a file whose field is called otherwise.
+    Transport(#[source] Arc<dyn std::error::Error + Send + Sync>),
+    /// Usually caused by a file field that is not named `file`.
     #[error("the form exceeds {FIELDS_MAX} fields or {FORM_BYTES_MAX} bytes before the file")]
-    Fields,
+    FieldsTooLarge,
     #[error("the form has no field called file")]
     NoFile,
     #[error("the form has no field called key before the file, or it is empty")]
     NoKey,
     #[error("the field {0} appears more than once")]
-    Twice(String),
+    DuplicateField(String),
     #[error("the field {0} is not a valid header")]
-    Value(String),
+    InvalidField(String),
     #[error("the field tagging must be a Tagging XML document without CDATA")]
     Tagging,
     #[error("the file has more than {bytes_max} bytes")]
@@ -43,20 +43,21 @@ pub(super) enum FormError {
 impl From<FormError> for S3Error {
     fn from(error: FormError) -> Self {
         let code = match error {
-            FormError::Boundary | FormError::Head | FormError::Text | FormError::Cut => {
+            FormError::Boundary | FormError::PartHeaders | FormError::NotUtf8 | FormError::Truncated => {
                 S3ErrorCode::MalformedPOSTRequest
             }
-            FormError::Sender(_) => S3ErrorCode::IncompleteBody,
-            FormError::Fields => S3ErrorCode::Custom("MaxPostPreDataLengthExceeded".into()),
-            FormError::NoFile | FormError::NoKey | FormError::Twice(_) | FormError::Value(_) => {
-                S3ErrorCode::InvalidArgument
-            }
+            FormError::Transport(_) => S3ErrorCode::IncompleteBody,
+            FormError::FieldsTooLarge => S3ErrorCode::Custom("MaxPostPreDataLengthExceeded".into()),
+            FormError::NoFile
+            | FormError::NoKey
+            | FormError::DuplicateField(_)
+            | FormError::InvalidField(_) => S3ErrorCode::InvalidArgument,
             FormError::Tagging => S3ErrorCode::MalformedXML,
             FormError::TooLarge { .. } => S3ErrorCode::EntityTooLarge,
             FormError::TooSmall { .. } => S3ErrorCode::EntityTooSmall,
         };
-        let mut refused = Self::with_message(code, error.to_string());
-        refused.set_status_code(StatusCode::BAD_REQUEST);
-        refused
+        let mut s3_error = Self::with_message(code, error.to_string());
+        s3_error.set_status_code(StatusCode::BAD_REQUEST);
+        s3_error
     }
 }

@@ -1,4 +1,4 @@
-//! A form on its way in, and its file on the way to whoever stores it.
+//! Reads a form from the request body and streams its file.
 
 use std::{
     ops::RangeInclusive,
@@ -15,39 +15,39 @@ use super::{
     splitter::{Piece, Splitter},
 };
 
-/// Largest form, as of all requests that bring data.
+/// The maximum size of a form, the same as for other uploads.
 const BYTES_MAX: u64 = 5 << 30;
 
-/// Why a file was refused, if it was. The code that stores it knows only that it did not arrive.
-pub(super) type Refusal = Arc<OnceLock<FormError>>;
+/// Records why the file was rejected. The code that stores the file only sees a failed stream.
+pub(super) type FormErrorSlot = Arc<OnceLock<FormError>>;
 
-/// Reads a form while it arrives.
+/// Parses a form incrementally from the request body.
 pub(super) struct Reader {
-    sent: s3s::Body,
+    body: s3s::Body,
     splitter: Splitter,
     bytes: u64,
 }
 
-/// Reads the file of a form, and then the rest of it.
+/// Reads a form's file, then drains the rest of the form.
 struct File {
     form: Reader,
-    allowed: RangeInclusive<u64>,
+    size_range: RangeInclusive<u64>,
     bytes: u64,
-    has_ended: bool,
+    is_complete: bool,
 }
 
 impl Reader {
-    pub(super) fn new(sent: s3s::Body, boundary: &str) -> Self {
-        Self { sent, splitter: Splitter::new(boundary), bytes: 0 }
+    pub(super) fn new(body: s3s::Body, boundary: &str) -> Self {
+        Self { body, splitter: Splitter::new(boundary), bytes: 0 }
     }
 
-    /// The next piece; `None` behind the last one, when all of the form was there.
-    pub(super) async fn piece(&mut self) -> Result<Option<Piece>, FormError> {
+    /// Returns the next piece, or `None` at the end of a complete form.
+    pub(super) async fn next_piece(&mut self) -> Result<Option<Piece>, FormError> {
         loop {
-            if let Some(piece) = self.splitter.piece()? {
+            if let Some(piece) = self.splitter.next_piece()? {
                 return Ok(Some(piece));
             }
-            match self.sent.next().await {
+            match self.body.next().await {
                 Some(Ok(data)) => {
                     self.bytes += data.len() as u64;
                     if self.bytes > BYTES_MAX {
@@ -55,41 +55,44 @@ impl Reader {
                     }
                     self.splitter.feed(data);
                 }
-                Some(Err(error)) => return Err(FormError::Sender(Arc::from(error))),
+                Some(Err(error)) => return Err(FormError::Transport(Arc::from(error))),
                 None if self.splitter.is_complete() => return Ok(None),
-                None => return Err(FormError::Cut),
+                None => return Err(FormError::Truncated),
             }
         }
     }
 
-    /// The file, of which the head was read. If it is refused, its stream fails, and `refusal` says why.
-    pub(super) fn into_file(self, allowed: RangeInclusive<u64>, refusal: Refusal) -> s3s::Body {
-        let file = File { form: self, allowed, bytes: 0, has_ended: false };
-        let data = stream::try_unfold(file, File::data);
-        let data = data.inspect_err(move |error: &FormError| drop(refusal.set(error.clone())));
+    /// Streams the file, whose part headers have already been read. If the file is rejected, the stream fails
+    /// and `error_slot` holds the reason.
+    pub(super) fn into_file(self, size_range: RangeInclusive<u64>, error_slot: FormErrorSlot) -> s3s::Body {
+        let file = File { form: self, size_range, bytes: 0, is_complete: false };
+        let data = stream::try_unfold(file, File::next_chunk);
+        let data = data.inspect_err(move |error: &FormError| drop(error_slot.set(error.clone())));
         StreamingBlob::wrap(SyncStream::new(data)).into()
     }
 }
 
 impl File {
-    /// The next data of the file. What stands behind the file is read and ignored, because the form must have an end.
-    async fn data(mut self) -> Result<Option<(Bytes, Self)>, FormError> {
-        while let Some(piece) = self.form.piece().await? {
+    /// Returns the file's next chunk. Anything after the file is read and discarded, to verify that the form
+    /// is complete.
+    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, FormError> {
+        while let Some(piece) = self.form.next_piece().await? {
             match piece {
-                Piece::Data(data) if !self.has_ended => {
+                Piece::Data(data) if !self.is_complete => {
                     self.bytes += data.len() as u64;
-                    let bytes_max = *self.allowed.end();
+                    let bytes_max = *self.size_range.end();
                     if self.bytes > bytes_max {
                         return Err(FormError::TooLarge { bytes_max });
                     }
                     return Ok(Some((data, self)));
                 }
-                Piece::End if !self.has_ended => {
-                    let (bytes, bytes_min) = (self.bytes, *self.allowed.start());
+                Piece::End if !self.is_complete => {
+                    let bytes = self.bytes;
+                    let bytes_min = *self.size_range.start();
                     if bytes < bytes_min {
                         return Err(FormError::TooSmall { bytes, bytes_min });
                     }
-                    self.has_ended = true;
+                    self.is_complete = true;
                 }
                 _ => {}
             }

@@ -7,24 +7,24 @@ use http::{
 use lightningstor_sigv4::encode_value;
 use s3s::S3Error;
 
-use super::{Form, error::FormError, file::Refusal};
+use super::{Form, error::FormError, file::FormErrorSlot};
 
-/// What the client of a form wants to hear of its upload.
+/// Builds the response that a form's `success_action_*` fields specify.
 #[derive(Debug)]
 pub(in crate::s3) struct Reply {
     bucket: String,
     key: String,
-    /// The object's address.
+    /// The object's URL.
     location: String,
-    /// The page to go on with.
-    page: Option<String>,
+    /// The URL to redirect to after a successful upload.
+    redirect_url: Option<String>,
     status: StatusCode,
-    refusal: Refusal,
+    error_slot: FormErrorSlot,
 }
 
 impl Reply {
     pub(super) fn new(form: &Form, key: &str) -> Result<Self, FormError> {
-        let pages = [form.value("success_action_redirect")?, form.value("redirect")?];
+        let redirect_urls = [form.value("success_action_redirect")?, form.value("redirect")?];
         let status = match form.value("success_action_status")? {
             Some("200") => StatusCode::OK,
             Some("201") => StatusCode::CREATED,
@@ -33,57 +33,65 @@ impl Reply {
         Ok(Self {
             bucket: form.bucket.clone(),
             key: key.to_owned(),
-            // With its slashes encoded, as AWS does it: no browser resolves a `..` in the key then.
-            location: format!("{}/{}", form.address, encode_value(key)),
-            page: pages.into_iter().flatten().find(|url| is_of_web(url)).map(str::to_owned),
+            // Slashes are encoded, as in AWS, so that browsers do not resolve a `..` in the key.
+            location: format!("{}/{}", form.bucket_url, encode_value(key)),
+            redirect_url: redirect_urls.into_iter().flatten().find(|url| is_http_url(url)).map(str::to_owned),
             status,
-            refusal: Refusal::default(),
+            error_slot: FormErrorSlot::default(),
         })
     }
 
-    /// Where it is noted if the file is refused.
-    pub(super) fn refusal(&self) -> Refusal {
-        self.refusal.clone()
+    /// The slot in which the file stream records its error.
+    pub(super) fn error_slot(&self) -> FormErrorSlot {
+        self.error_slot.clone()
     }
 
-    /// The answer to the form, from that to the upload.
-    pub(in crate::s3) fn answer(self, stored: Response<s3s::Body>) -> Result<Response<s3s::Body>, S3Error> {
-        if let Some(error) = self.refusal.get() {
+    /// Converts the `PutObject` response into the form's response.
+    pub(in crate::s3) fn into_response(
+        self,
+        put_response: Response<s3s::Body>,
+    ) -> Result<Response<s3s::Body>, S3Error> {
+        if let Some(error) = self.error_slot.get() {
             return Err(error.clone().into());
         }
-        if !stored.status().is_success() {
-            return Ok(stored);
+        if !put_response.status().is_success() {
+            return Ok(put_response);
         }
-        let etag = stored.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default();
-        let (status, location) = match &self.page {
-            Some(page) => (StatusCode::SEE_OTHER, self.next_page(page, etag)),
+        let etag = put_response.headers().get(ETAG).and_then(|etag| etag.to_str().ok()).unwrap_or_default();
+        let (status, location) = match &self.redirect_url {
+            Some(url) => (StatusCode::SEE_OTHER, self.redirect_location(url, etag)),
             None => (self.status, self.location.clone()),
         };
-        let is_described = status == StatusCode::CREATED;
-        let body = if is_described { self.description(etag).into() } else { s3s::Body::empty() };
-        let mut answer = stored.map(|_nothing| body);
-        *answer.status_mut() = status;
-        if is_described {
-            answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+        let has_body = status == StatusCode::CREATED;
+        let body = if has_body { self.post_response_xml(etag).into() } else { s3s::Body::empty() };
+        let mut response = put_response.map(|_empty| body);
+        *response.status_mut() = status;
+        if has_body {
+            response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
         }
         if let Ok(location) = HeaderValue::try_from(location) {
-            answer.headers_mut().insert(LOCATION, location);
+            response.headers_mut().insert(LOCATION, location);
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// The page's address, with what was stored in its query.
-    fn next_page(&self, page: &str, etag: &str) -> String {
-        let (page, fragment) = page.split_at(page.find('#').unwrap_or(page.len()));
-        let separator = if page.contains('?') { '&' } else { '?' };
-        let [bucket, key, etag] = [self.bucket.as_str(), &self.key, etag].map(encode_value);
-        let (page, fragment) = (in_ascii(page), in_ascii(fragment));
-        format!("{page}{separator}bucket={bucket}&key={key}&etag={etag}{fragment}")
+    /// Appends the bucket, key and ETag to the query of the redirect URL.
+    fn redirect_location(&self, url: &str, etag: &str) -> String {
+        let (url, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
+        let separator = if url.contains('?') { '&' } else { '?' };
+        let bucket = encode_value(&self.bucket);
+        let key = encode_value(&self.key);
+        let etag = encode_value(etag);
+        let url = to_ascii_url(url);
+        let fragment = to_ascii_url(fragment);
+        format!("{url}{separator}bucket={bucket}&key={key}&etag={etag}{fragment}")
     }
 
-    fn description(&self, etag: &str) -> String {
-        let [location, bucket, key, etag] =
-            [self.location.as_str(), &self.bucket, &self.key, etag].map(escaped);
+    fn post_response_xml(&self, etag: &str) -> String {
+        let location = escape_xml(&self.location);
+        let bucket = escape_xml(&self.bucket);
+        let key = escape_xml(&self.key);
+        let etag = escape_xml(etag);
         format!(
             "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<PostResponse><Location>{location}</Location>\
              <Bucket>{bucket}</Bucket><Key>{key}</Key><ETag>{etag}</ETag></PostResponse>"
@@ -91,15 +99,15 @@ impl Reply {
     }
 }
 
-/// Whether a browser can be sent there: `http://` or `https://`, and a host.
-fn is_of_web(url: &str) -> bool {
+/// Whether the URL has an `http` or `https` scheme and a host.
+fn is_http_url(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else { return false };
     let is_known = ["http", "https"].iter().any(|known| known.eq_ignore_ascii_case(scheme));
     is_known && rest.starts_with(|first: char| !"/?#".contains(first))
 }
 
-/// An address as headers have it. People write spaces and all alphabets into theirs.
-fn in_ascii(url: &str) -> String {
+/// Percent-encodes a URL for use in a header. User-supplied URLs may contain spaces and non-ASCII characters.
+fn to_ascii_url(url: &str) -> String {
     let encoded = |byte: u8| match byte.is_ascii_graphic() {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
@@ -107,13 +115,13 @@ fn in_ascii(url: &str) -> String {
     url.bytes().map(encoded).collect()
 }
 
-/// Text in XML. What XML cannot say stands in the object's address.
-fn escaped(text: &str) -> String {
-    let is_unsayable = |character: char| match character {
+/// Escapes text for XML. Characters that XML cannot represent are replaced; the object's URL still has them.
+fn escape_xml(text: &str) -> String {
+    let is_invalid_in_xml = |character: char| match character {
         '\t' | '\n' | '\r' => false,
         '\u{fffe}' | '\u{ffff}' => true,
         _ => character.is_control(),
     };
-    let text = text.replace(is_unsayable, "\u{fffd}").replace('&', "&amp;");
+    let text = text.replace(is_invalid_in_xml, "\u{fffd}").replace('&', "&amp;");
     text.replace('<', "&lt;").replace('>', "&gt;").replace('\r', "&#13;")
 }

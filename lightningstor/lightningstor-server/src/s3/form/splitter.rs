@@ -1,17 +1,18 @@
-//! Takes a body of several parts apart at its boundaries, in whatever frames it comes (RFC 2046 §5.1.1). Pure.
+//! Splits a multipart body at its boundaries, regardless of how it is divided into frames (RFC 2046 §5.1.1).
+//! Does no I/O.
 //!
-//! What arrives is told at once, but for the head of a part and for the beginning of what may be a boundary.
+//! Input is emitted immediately. Only part headers and the start of a possible boundary are buffered.
 
 use bytes::{Buf as _, Bytes};
 
 use super::error::FormError;
 
-/// Of one part. A file's name is in it.
+/// The maximum size of one part's headers, which include the file name.
 const HEAD_BYTES_MAX: usize = 4 << 10;
-/// Blanks that may stand behind a boundary.
-const BLANKS_MAX: usize = 16;
+/// The maximum number of spaces and tabs after a boundary.
+const PADDING_BYTES_MAX: usize = 16;
 
-/// What a body consists of: each part is a head, any amount of data, and an end.
+/// A parser event. Each part yields one `Head` with its headers, any number of `Data` and one `End`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Piece {
     Head(Bytes),
@@ -19,122 +20,124 @@ pub(super) enum Piece {
     End,
 }
 
-/// A body that is taken apart.
+/// An incremental multipart parser.
 #[derive(Debug)]
 pub(super) struct Splitter {
     /// The boundary, with the line break and the hyphens before it.
     delimiter: Vec<u8>,
-    place: Place,
-    /// What has arrived and was not told yet.
-    rest: Bytes,
+    state: State,
+    /// Input that has not been emitted yet.
+    buffer: Bytes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
-    BeforeParts,
+enum State {
+    Preamble,
     Head,
     Data,
-    BehindParts,
+    Epilogue,
 }
 
-/// What a line break in the data begins.
+/// The classification of the bytes that start at a carriage return.
 enum Line {
-    /// More data.
+    /// Ordinary part data.
     Data,
-    /// More has to arrive before anybody can say.
-    Unsure,
-    /// A boundary of so many bytes, and behind it another part.
+    /// More input is needed to decide.
+    Incomplete,
+    /// A boundary of this length in bytes, followed by another part.
     Boundary(usize),
-    /// The boundary behind the last part.
+    /// The closing boundary.
     Last,
 }
 
 impl Splitter {
     pub(super) fn new(boundary: &str) -> Self {
         // The first boundary may have no line break before it, so it is given one.
-        let rest = Bytes::from_static(b"\r\n");
-        Self { delimiter: format!("\r\n--{boundary}").into_bytes(), place: Place::BeforeParts, rest }
+        let buffer = Bytes::from_static(b"\r\n");
+        Self { delimiter: format!("\r\n--{boundary}").into_bytes(), state: State::Preamble, buffer }
     }
 
     pub(super) fn feed(&mut self, data: Bytes) {
-        self.rest = if self.rest.is_empty() { data } else { [&self.rest[..], &data[..]].concat().into() };
+        self.buffer =
+            if self.buffer.is_empty() { data } else { [&self.buffer[..], &data[..]].concat().into() };
     }
 
-    /// Whether the boundary behind the last part was there.
+    /// Whether the closing boundary has been parsed.
     pub(super) fn is_complete(&self) -> bool {
-        self.place == Place::BehindParts
+        self.state == State::Epilogue
     }
 
-    /// The next piece of what has arrived; `None` if it takes more to tell.
-    pub(super) fn piece(&mut self) -> Result<Option<Piece>, FormError> {
-        // Nobody reads what stands before the parts, or behind them.
-        while self.place == Place::BeforeParts && self.data().is_some() {}
-        match self.place {
-            Place::BeforeParts => Ok(None),
-            Place::Head => self.head(),
-            Place::Data => Ok(self.data()),
-            Place::BehindParts => {
-                self.rest.clear();
+    /// Returns the next piece, or `None` if more input is needed.
+    pub(super) fn next_piece(&mut self) -> Result<Option<Piece>, FormError> {
+        // The preamble and the epilogue are discarded.
+        while self.state == State::Preamble && self.next_data().is_some() {}
+        match self.state {
+            State::Preamble => Ok(None),
+            State::Head => self.next_head(),
+            State::Data => Ok(self.next_data()),
+            State::Epilogue => {
+                self.buffer.clear();
                 Ok(None)
             }
         }
     }
 
-    /// A head goes from the boundary's line to an empty one. It may consist of nothing else.
-    fn head(&mut self) -> Result<Option<Piece>, FormError> {
-        match self.rest.windows(4).position(|bytes| bytes == b"\r\n\r\n") {
+    /// Reads a part's headers, which extend from the boundary line to the next empty line and may be empty.
+    fn next_head(&mut self) -> Result<Option<Piece>, FormError> {
+        match self.buffer.windows(4).position(|bytes| bytes == b"\r\n\r\n") {
             Some(end) if end <= HEAD_BYTES_MAX => {
-                let head = self.rest.split_to(end);
-                self.rest.advance(4);
-                self.place = Place::Data;
+                let head = self.buffer.split_to(end);
+                self.buffer.advance(4);
+                self.state = State::Data;
                 Ok(Some(Piece::Head(head)))
             }
-            None if self.rest.len() < HEAD_BYTES_MAX + 4 => Ok(None),
-            _ => Err(FormError::Head),
+            None if self.buffer.len() < HEAD_BYTES_MAX + 4 => Ok(None),
+            _ => Err(FormError::PartHeaders),
         }
     }
 
     /// The next data of a part, or its end.
-    fn data(&mut self) -> Option<Piece> {
-        let mut from = 0;
-        while let Some(at) = self.rest[from..].iter().position(|byte| *byte == b'\r') {
-            let at = from + at;
-            match self.line(at) {
-                Line::Data => from = at + 1,
-                // What stands before is data in any case.
-                _ if at > 0 => return Some(Piece::Data(self.rest.split_to(at))),
-                Line::Unsure => return None,
+    fn next_data(&mut self) -> Option<Piece> {
+        let mut start = 0;
+        while let Some(offset) = self.buffer[start..].iter().position(|byte| *byte == b'\r') {
+            let offset = start + offset;
+            match self.classify_line(offset) {
+                Line::Data => start = offset + 1,
+                // The bytes before a possible boundary are data either way.
+                _ if offset > 0 => return Some(Piece::Data(self.buffer.split_to(offset))),
+                Line::Incomplete => return None,
                 Line::Boundary(bytes) => {
-                    self.rest.advance(bytes);
-                    self.place = Place::Head;
+                    self.buffer.advance(bytes);
+                    self.state = State::Head;
                     return Some(Piece::End);
                 }
                 Line::Last => {
-                    self.place = Place::BehindParts;
+                    self.state = State::Epilogue;
                     return Some(Piece::End);
                 }
             }
         }
-        let all = std::mem::take(&mut self.rest);
-        (!all.is_empty()).then_some(Piece::Data(all))
+        let remaining = std::mem::take(&mut self.buffer);
+        (!remaining.is_empty()).then_some(Piece::Data(remaining))
     }
 
-    /// Boundaries have no line break but their first, so that no byte is compared twice, whatever is sent.
-    fn line(&self, at: usize) -> Line {
-        let rest = &self.rest[at..];
-        let there = rest.len().min(self.delimiter.len());
-        if rest[..there] != self.delimiter[..there] {
+    /// The delimiter's only line break is at its start, so no input can cause a byte to be compared twice.
+    fn classify_line(&self, offset: usize) -> Line {
+        let rest = &self.buffer[offset..];
+        let compared_bytes = rest.len().min(self.delimiter.len());
+        if rest[..compared_bytes] != self.delimiter[..compared_bytes] {
             return Line::Data;
         }
-        let behind = &rest[there..];
-        let blanks = behind.iter().take_while(|byte| b" \t".contains(byte)).count();
-        match &behind[blanks..] {
-            _ if blanks > BLANKS_MAX => Line::Data,
-            // The line break is left: a head without fields has no other before its empty line.
-            [b'\r', b'\n', ..] => Line::Boundary(there + blanks),
-            [b'-', b'-', ..] if blanks == 0 => Line::Last,
-            [] | [b'\r'] => Line::Unsure,
-            [b'-'] if blanks == 0 => Line::Unsure,
+        let after = &rest[compared_bytes..];
+        let padding = after.iter().take_while(|byte| b" \t".contains(byte)).count();
+        match &after[padding..] {
+            _ if padding > PADDING_BYTES_MAX => Line::Data,
+            // Leave the line break in the buffer: for a part without headers, it is the first half of the
+            // header terminator.
+            [b'\r', b'\n', ..] => Line::Boundary(compared_bytes + padding),
+            [b'-', b'-', ..] if padding == 0 => Line::Last,
+            [] | [b'\r'] => Line::Incomplete,
+            [b'-'] if padding == 0 => Line::Incomplete,
             _ => Line::Data,
         }
     }
@@ -146,21 +149,22 @@ mod tests {
 
     use super::*;
 
-    /// Heads and data of all parts, and whether the last boundary was there.
+    /// The headers and data of each part, and whether the closing boundary was seen.
     type Split = Result<(Vec<(Vec<u8>, Vec<u8>)>, bool), String>;
 
     fn split<'a>(boundary: &str, frames: impl IntoIterator<Item = &'a [u8]>) -> Split {
-        let (mut splitter, mut parts) = (Splitter::new(boundary), Vec::new());
+        let mut splitter = Splitter::new(boundary);
+        let mut parts = Vec::new();
         for frame in frames {
             splitter.feed(Bytes::copy_from_slice(frame));
-            while let Some(piece) = splitter.piece().map_err(|error| error.to_string())? {
+            while let Some(piece) = splitter.next_piece().map_err(|error| error.to_string())? {
                 match piece {
                     Piece::Head(head) => parts.push((head.to_vec(), Vec::new())),
                     Piece::Data(data) => parts.last_mut().unwrap().1.extend_from_slice(&data),
                     Piece::End => {}
                 }
             }
-            assert!(splitter.rest.len() < HEAD_BYTES_MAX + 4);
+            assert!(splitter.buffer.len() < HEAD_BYTES_MAX + 4);
         }
         Ok((parts, splitter.is_complete()))
     }
@@ -184,13 +188,13 @@ mod tests {
             ("--c\r\n\r\n1\r\n--c--\r\n", &[], false),
             ("", &[], false),
         ] {
-            let wanted = (parts.iter().map(|part| (*part).to_owned()).collect(), is_complete);
-            assert_eq!(data(body), wanted, "{body:?}");
+            let expected = (parts.iter().map(|part| (*part).to_owned()).collect(), is_complete);
+            assert_eq!(data(body), expected, "{body:?}");
         }
     }
 
     #[test]
-    fn heads_are_bounded() {
+    fn oversized_part_headers_are_rejected() {
         let body = |bytes: usize| format!("--b\r\nA: {}\r\n\r\n", "x".repeat(bytes)).into_bytes();
         let longest = HEAD_BYTES_MAX - "\r\nA: ".len();
         for frame_bytes in [1, 1_000, 10_000] {
@@ -200,9 +204,9 @@ mod tests {
     }
 
     proptest! {
-        /// Data is made of what boundaries are made of.
+        /// The part data consists of boundary fragments.
         #[test]
-        fn what_was_put_together_is_taken_apart_in_whatever_frames_it_comes(
+        fn split_round_trips_for_any_framing(
             parts in prop::collection::vec("(\r|\n|\r\n|-|--|b|\r\n--b| |x){0,8}", 0..5),
             cuts in prop::collection::vec(any::<Index>(), 0..9),
         ) {
@@ -214,8 +218,8 @@ mod tests {
             prop_assert_eq!(&split("b", cuts.windows(2).map(|cut| &body[cut[0]..cut[1]])), &whole);
             if !parts.iter().any(|part| part.contains("\r\n--b")) {
                 let parts = parts.into_iter().map(|part| (b"\r\nA: b".to_vec(), part.into_bytes()));
-                let wanted: Split = Ok((parts.collect(), true));
-                prop_assert_eq!(whole, wanted);
+                let expected: Split = Ok((parts.collect(), true));
+                prop_assert_eq!(whole, expected);
             }
         }
     }

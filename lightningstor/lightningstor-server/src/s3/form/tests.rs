@@ -1,4 +1,4 @@
-//! Forms as browsers and libraries send them, from the request to the answer.
+//! Tests of form uploads as browsers and libraries send them, from request to response.
 
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
@@ -10,8 +10,8 @@ use s3s::dto::StreamingBlob;
 
 use super::*;
 
-/// Who sends it, the `Content-Type`, and the body, in which lines end as in this file.
-const SENT: [(&str, &str, &str); 6] = [
+/// The client's name, the `Content-Type` and the body. The test converts the line endings to CRLF.
+const CLIENT_FORMS: [(&str, &str, &str); 6] = [
     (
         "Chrome",
         "multipart/form-data; boundary=----WebKitFormBoundaryePkpFF7tjBAqx29L",
@@ -116,7 +116,7 @@ world
 "#,
     ),
     (
-        "a library for mail",
+        "a mail library",
         "Multipart/Form-Data; charset=UTF-8; boundary=\"a boundary\"",
         r#"This is a message in several parts.
 --a boundary
@@ -139,7 +139,7 @@ world
     ),
 ];
 
-/// A form of which the boundary is `b`, and the file is called `a b.txt`.
+/// A form with the boundary `b` and a file named `a b.txt`.
 fn form(fields: &[(&str, &str)], file: &str) -> String {
     let part = |(name, value): &(&str, &str)| {
         format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
@@ -156,18 +156,18 @@ fn frames(body: &[u8], frame_bytes: usize) -> s3s::Body {
 
 type Upload = Result<(Request<s3s::Body>, Reply), S3Error>;
 
-async fn upload(content_type: &str, sent: s3s::Body, allowed: RangeInclusive<u64>) -> Upload {
+async fn upload(content_type: &str, request_body: s3s::Body, size_range: RangeInclusive<u64>) -> Upload {
     let request = Request::post("/photos/")
         .header(HOST, "s3.example:9000")
         .header(REFERER, "https://example.com/")
         .header(CONTENT_TYPE, content_type);
     let (request, ()) = request.body(()).unwrap().into_parts();
     assert!(is_form(&request));
-    let form = Form::open(&request, "photos".to_owned(), sent).await?;
-    form.into_upload(request, allowed)
+    let form = Form::open(&request, "photos".to_owned(), request_body).await?;
+    form.into_upload(request, size_range)
 }
 
-async fn upload_of(body: &str) -> Upload {
+async fn upload_form(body: &str) -> Upload {
     upload("multipart/form-data; boundary=b", frames(body.as_bytes(), 100), 0..=1_000).await
 }
 
@@ -176,28 +176,28 @@ async fn text(body: s3s::Body) -> Result<String, s3s::StdError> {
     Ok(String::from_utf8(data.concat())?)
 }
 
-fn stored() -> Response<s3s::Body> {
-    let stored = Response::builder().header(ETAG, "\"0a\"").header("x-amz-version-id", "1");
-    stored.body(s3s::Body::empty()).unwrap()
+fn put_response() -> Response<s3s::Body> {
+    let builder = Response::builder().header(ETAG, "\"0a\"").header("x-amz-version-id", "1");
+    builder.body(s3s::Body::empty()).unwrap()
 }
 
 #[tokio::test]
-async fn every_browser_and_library_is_understood() {
-    for (who, content_type, body) in SENT {
+async fn parses_forms_of_browsers_and_libraries() {
+    for (client, content_type, body) in CLIENT_FORMS {
         let body = body.replace('\n', "\r\n");
         for frame_bytes in [1, 7, 10_000] {
-            let sent = frames(body.as_bytes(), frame_bytes);
-            let (upload, _) = upload(content_type, sent, 0..=12).await.unwrap();
+            let request_body = frames(body.as_bytes(), frame_bytes);
+            let (upload, _) = upload(content_type, request_body, 0..=12).await.unwrap();
             assert_eq!(upload.method(), Method::PUT);
-            assert_eq!(upload.uri(), "/photos/ann/M%C3%BCller.txt", "{who}");
-            assert_eq!(upload.headers()[CONTENT_TYPE], "text/plain", "{who}");
-            assert_eq!(text(upload.into_body()).await.unwrap(), "hello\r\nworld", "{who}");
+            assert_eq!(upload.uri(), "/photos/ann/M%C3%BCller.txt", "{client}");
+            assert_eq!(upload.headers()[CONTENT_TYPE], "text/plain", "{client}");
+            assert_eq!(text(upload.into_body()).await.unwrap(), "hello\r\nworld", "{client}");
         }
     }
 }
 
 #[test]
-fn other_requests_are_no_forms() {
+fn is_form_rejects_other_requests() {
     for (method, uri, content_type) in [
         ("PUT", "/photos", "multipart/form-data; boundary=b"),
         ("POST", "/photos?delete", "multipart/form-data; boundary=b"),
@@ -211,7 +211,7 @@ fn other_requests_are_no_forms() {
 }
 
 #[tokio::test]
-async fn fields_are_the_headers_of_the_upload_and_nothing_else_is() {
+async fn only_allowlisted_fields_become_headers() {
     let tags =
         "<Tagging>\r\n<TagSet><Tag><Key>a b</Key><Value>1&amp;2&#134071;</Value></Tag></TagSet></Tagging>";
     let fields = [
@@ -230,13 +230,13 @@ async fn fields_are_the_headers_of_the_upload_and_nothing_else_is() {
         ("submit", "Send"),
         ("submit", "Send"),
     ];
-    let (upload, _) = upload_of(&form(&fields, "")).await.unwrap();
+    let (upload, _) = upload_form(&form(&fields, "")).await.unwrap();
     let headers = upload.headers().iter();
     let mut headers: Vec<_> = headers
         .map(|(name, value)| (name.as_str(), std::str::from_utf8(value.as_bytes()).unwrap()))
         .collect();
     headers.sort_unstable();
-    let wanted = [
+    let expected = [
         ("cache-control", "no-cache"),
         ("host", "s3.example:9000"),
         ("referer", "https://example.com/"),
@@ -247,11 +247,11 @@ async fn fields_are_the_headers_of_the_upload_and_nothing_else_is() {
         ("x-amz-meta-note", "=?UTF-8?B?b25lDQp0d28gw7w=?="),
         ("x-amz-tagging", "a%20b=1%262%F0%A0%AE%B7"),
     ];
-    assert_eq!(headers, wanted);
+    assert_eq!(headers, expected);
 }
 
 #[tokio::test]
-async fn form_that_means_no_upload_is_refused() {
+async fn invalid_forms_are_rejected() {
     let many: Vec<_> = (0..=FIELDS_MAX).map(|_| ("x-ignore-this", "")).collect();
     let long = "k".repeat(1_025);
     let large = "x".repeat(FORM_BYTES_MAX);
@@ -273,33 +273,34 @@ async fn form_that_means_no_upload_is_refused() {
         (form(&[("key", "a")], "").replace("--b", "--c"), "MalformedPOSTRequest"),
         (String::new(), "MalformedPOSTRequest"),
     ] {
-        let error = upload_of(&body).await.unwrap_err();
+        let error = upload_form(&body).await.unwrap_err();
         assert_eq!(error.code().as_str(), code, "{error} {body:.200}");
     }
 }
 
 #[tokio::test]
-async fn file_arrives_whole_and_as_long_as_allowed_or_not_at_all() {
-    let whole = |file: &str| form(&[("key", "a")], file);
+async fn file_stream_fails_if_truncated_or_outside_size_range() {
+    let form_with = |file: &str| form(&[("key", "a")], file);
     for (body, outcome) in [
-        (whole("12"), Ok("12")),
-        (whole("1234"), Ok("1234")),
-        (whole("1"), Err("EntityTooSmall")),
-        (whole("12345"), Err("EntityTooLarge")),
-        (whole("12").replace("--b--\r\n", ""), Err("MalformedPOSTRequest")),
-        (whole("12").replace("--b--", "--b"), Err("MalformedPOSTRequest")),
-        (whole("12").replace("--b--", "--b\r\n\r\nignored\r\n--b--"), Ok("12")),
+        (form_with("12"), Ok("12")),
+        (form_with("1234"), Ok("1234")),
+        (form_with("1"), Err("EntityTooSmall")),
+        (form_with("12345"), Err("EntityTooLarge")),
+        (form_with("12").replace("--b--\r\n", ""), Err("MalformedPOSTRequest")),
+        (form_with("12").replace("--b--", "--b"), Err("MalformedPOSTRequest")),
+        (form_with("12").replace("--b--", "--b\r\n\r\nignored\r\n--b--"), Ok("12")),
     ] {
         for frame_bytes in [1, 1_000] {
-            let sent = frames(body.as_bytes(), frame_bytes);
-            let (upload, reply) = upload("multipart/form-data; boundary=b", sent, 2..=4).await.unwrap();
+            let request_body = frames(body.as_bytes(), frame_bytes);
+            let (upload, reply) =
+                upload("multipart/form-data; boundary=b", request_body, 2..=4).await.unwrap();
             let file = text(upload.into_body()).await;
-            let answer = reply.answer(stored());
+            let response = reply.into_response(put_response());
             match outcome {
-                Ok(wanted) => assert_eq!((file.unwrap().as_str(), answer.is_ok()), (wanted, true)),
+                Ok(expected) => assert_eq!((file.unwrap().as_str(), response.is_ok()), (expected, true)),
                 Err(code) => {
                     assert!(file.is_err(), "{body}");
-                    assert_eq!(answer.unwrap_err().code().as_str(), code, "{body}");
+                    assert_eq!(response.unwrap_err().code().as_str(), code, "{body}");
                 }
             }
         }
@@ -307,7 +308,7 @@ async fn file_arrives_whole_and_as_long_as_allowed_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn success_is_told_as_the_form_wants_it() {
+async fn response_follows_success_action_fields() {
     let object = "http://s3.example:9000/photos/a%2F%3Cb%3E%26.txt";
     let stored_as = "bucket=photos&key=a%2F%3Cb%3E%26.txt&etag=%220a%22";
     for (name, value, status, location) in [
@@ -322,28 +323,28 @@ async fn success_is_told_as_the_form_wants_it() {
         ("success_action_redirect", "http:///done", 204, object.to_owned()),
         ("success_action_redirect", "javascript://a.example", 204, object.to_owned()),
     ] {
-        let (_, reply) = upload_of(&form(&[("key", "a/<b>&.txt"), (name, value)], "")).await.unwrap();
-        let answer = reply.answer(stored()).unwrap();
-        assert_eq!(answer.status().as_u16(), status, "{value}");
-        assert_eq!(answer.headers()[LOCATION], location.as_str(), "{value}");
-        assert_eq!(answer.headers()["x-amz-version-id"], "1");
-        let wanted = match status {
+        let (_, reply) = upload_form(&form(&[("key", "a/<b>&.txt"), (name, value)], "")).await.unwrap();
+        let response = reply.into_response(put_response()).unwrap();
+        assert_eq!(response.status().as_u16(), status, "{value}");
+        assert_eq!(response.headers()[LOCATION], location.as_str(), "{value}");
+        assert_eq!(response.headers()["x-amz-version-id"], "1");
+        let expected = match status {
             201 => format!(
                 "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<PostResponse><Location>{object}</Location>\
                  <Bucket>photos</Bucket><Key>a/&lt;b&gt;&amp;.txt</Key><ETag>\"0a\"</ETag></PostResponse>"
             ),
             _ => String::new(),
         };
-        assert_eq!(text(answer.into_body()).await.unwrap(), wanted);
+        assert_eq!(text(response.into_body()).await.unwrap(), expected);
     }
 }
 
 #[tokio::test]
-async fn failure_is_told_as_it_is() {
+async fn error_response_is_not_redirected() {
     let fields = [("key", "a"), ("success_action_redirect", "https://a.example")];
-    let (_, reply) = upload_of(&form(&fields, "")).await.unwrap();
-    let mut refused = stored();
-    *refused.status_mut() = StatusCode::FORBIDDEN;
-    let answer = reply.answer(refused).unwrap();
-    assert_eq!((answer.status(), answer.headers().get(LOCATION)), (StatusCode::FORBIDDEN, None));
+    let (_, reply) = upload_form(&form(&fields, "")).await.unwrap();
+    let mut forbidden = put_response();
+    *forbidden.status_mut() = StatusCode::FORBIDDEN;
+    let response = reply.into_response(forbidden).unwrap();
+    assert_eq!((response.status(), response.headers().get(LOCATION)), (StatusCode::FORBIDDEN, None));
 }

@@ -19,11 +19,11 @@ impl Owner {
         self.objects.budgets.set(DEFAULT_PROJECT, limits).await.unwrap();
     }
 
-    async fn configure_locks(&self, rule: &str) -> Answer {
-        self.enable_versions().await;
+    async fn configure_locks(&self, rule: &str) -> TestResponse {
+        self.enable_versioning().await;
         let enabled = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
         let document = format!("<ObjectLockConfiguration>{enabled}{rule}</ObjectLockConfiguration>");
-        self.ask("PUT", "?object-lock", &[], &document).await
+        self.send("PUT", "?object-lock", &[], &document).await
     }
 }
 
@@ -35,68 +35,68 @@ fn identity(scope: Option<KeyScope>, is_operator: bool) -> Identity {
         scope: scope.map(Arc::new),
         access_key: "PK2".to_owned(),
         auth_type: AuthType::Header,
-        at: OffsetDateTime::now_utc(),
+        signed_at: OffsetDateTime::now_utc(),
         payload: "UNSIGNED-PAYLOAD".to_owned(),
     })
 }
 
 #[track_caller]
-fn assert_over_budget(answer: &Answer, option: &str) {
-    assert_eq!(answer.status, 403, "{}", answer.text);
-    assert!(answer.text.contains("QuotaExceeded") && answer.text.contains(option), "{}", answer.text);
+fn assert_over_budget(response: &TestResponse, option: &str) {
+    assert_eq!(response.status, 403, "{}", response.text);
+    assert!(response.text.contains("QuotaExceeded") && response.text.contains(option), "{}", response.text);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn record_budget_counts_every_record_and_allows_deletion() {
     let owner = Owner::new().await;
-    owner.enable_versions().await;
+    owner.enable_versioning().await;
     let empty = owner.objects.budgets.measure(DEFAULT_PROJECT).await.unwrap();
     owner.limit(Limits { records: Some(3), ..Limits::default() }).await;
-    let version = owner.ask("PUT", "/a", &[], "data").await;
-    let upload = owner.ask("POST", "/b?uploads", &[], "").await.text;
+    let version = owner.send("PUT", "/a", &[], "data").await;
+    let upload = owner.send("POST", "/b?uploads", &[], "").await.text;
     let upload = upload.split("UploadId>").nth(1).unwrap().trim_end_matches("</");
 
     let part = format!("/b?partNumber=1&uploadId={upload}");
     for (method, path) in [("PUT", "/c"), ("DELETE", "/absent"), ("POST", "/c?uploads"), ("PUT", &part)] {
-        assert_over_budget(&owner.ask(method, path, &[], "").await, "--storage-records");
+        assert_over_budget(&owner.send(method, path, &[], "").await, "--storage-records");
     }
-    let copy = owner.ask("PUT", "/c", &[("x-amz-copy-source", "photos/a")], "").await;
+    let copy = owner.send("PUT", "/c", &[("x-amz-copy-source", "photos/a")], "").await;
     assert_over_budget(&copy, "--storage-records");
     for path in ["/other", "/other/a"] {
-        assert_eq!(owner.ask_as(Identity::of_project("shop"), "PUT", path, (&[], "")).await.status, 200);
+        assert_eq!(owner.send_as(Identity::for_project("shop"), "PUT", path, (&[], "")).await.status, 200);
     }
 
-    let marker = owner.ask("DELETE", "/a", &[], "").await;
+    let marker = owner.send("DELETE", "/a", &[], "").await;
     assert_eq!(marker.status, 204);
-    for answer in [marker, version] {
-        owner.ask("DELETE", &format!("/a?versionId={}", answer.header("x-amz-version-id")), &[], "").await;
+    for response in [marker, version] {
+        owner.send("DELETE", &format!("/a?versionId={}", response.header("x-amz-version-id")), &[], "").await;
     }
-    owner.ask("DELETE", &format!("/b?uploadId={upload}"), &[], "").await;
+    owner.send("DELETE", &format!("/b?uploadId={upload}"), &[], "").await;
     assert_eq!(owner.objects.budgets.measure(DEFAULT_PROJECT).await.unwrap(), empty);
 
-    let markers = (0..20).map(async |number| owner.ask("DELETE", &format!("/{number}"), &[], "").await);
-    let answers = futures::future::join_all(markers).await;
-    assert_eq!(answers.iter().filter(|answer| answer.status == 204).count(), 2);
+    let markers = (0..20).map(async |number| owner.send("DELETE", &format!("/{number}"), &[], "").await);
+    let responses = futures::future::join_all(markers).await;
+    assert_eq!(responses.iter().filter(|response| response.status == 204).count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn byte_budget_counts_inline_data_tags_and_settings() {
     let owner = Owner::new().await;
-    owner.site.settled().await;
+    owner.cluster.settled().await;
     owner.limit(Limits { record_bytes: Some(10_000), ..Limits::default() }).await;
     let inline = "x".repeat(8_000);
     owner.put("a", &[], &inline).await;
     owner.put("a", &[], &inline).await;
     owner.put("on-disk", &[], &inline.repeat(2)).await;
-    assert_over_budget(&owner.ask("PUT", "/b", &[], &inline).await, "--storage-metadata");
+    assert_over_budget(&owner.send("PUT", "/b", &[], &inline).await, "--storage-metadata");
 
     for (path, count) in [("/a?tagging", 10), ("?tagging", 20)] {
         let tag = |number| format!("<Tag><Key>{number}</Key><Value>{}</Value></Tag>", &inline[..250]);
         let document =
             format!("<Tagging><TagSet>{}</TagSet></Tagging>", (0..count).map(tag).collect::<String>());
-        assert_over_budget(&owner.ask("PUT", path, &[], &document).await, "--storage-metadata");
+        assert_over_budget(&owner.send("PUT", path, &[], &document).await, "--storage-metadata");
     }
-    owner.ask("DELETE", "/a", &[], "").await;
+    owner.send("DELETE", "/a", &[], "").await;
     owner.put("b", &[], &inline).await;
 }
 
@@ -120,14 +120,14 @@ async fn retention_limit_covers_every_way_to_lock() {
         let rule = format!(
             "<Rule><DefaultRetention><Mode>{mode}</Mode><Days>{days}</Days></DefaultRetention></Rule>"
         );
-        for answer in [
-            owner.ask("PUT", "/b", &headers[..2], "").await,
-            owner.ask("PUT", "/b", &headers, "").await,
-            owner.ask("POST", "/b?uploads", &headers[..2], "").await,
-            owner.ask("PUT", "/a?retention", &[], &retention).await,
+        for response in [
+            owner.send("PUT", "/b", &headers[..2], "").await,
+            owner.send("PUT", "/b", &headers, "").await,
+            owner.send("POST", "/b?uploads", &headers[..2], "").await,
+            owner.send("PUT", "/a?retention", &[], &retention).await,
             owner.configure_locks(&rule).await,
         ] {
-            assert_over_budget(&answer, "--retention-days");
+            assert_over_budget(&response, "--retention-days");
         }
     }
 }
@@ -142,13 +142,13 @@ async fn request_slots_are_per_project_and_exempt_operators() {
         Access(owner.objects.clone()).take_slot(&extensions).await
     };
     let _anonymous = owner.objects.budgets.admit_request(DEFAULT_PROJECT, true).await.unwrap();
-    let slot = take(own()).await.unwrap();
+    let slot = take(owner_identity()).await.unwrap();
 
-    assert_eq!(take(own()).await.unwrap_err().code(), &S3ErrorCode::SlowDown);
-    take(Identity::of_project("shop")).await.unwrap();
+    assert_eq!(take(owner_identity()).await.unwrap_err().code(), &S3ErrorCode::SlowDown);
+    take(Identity::for_project("shop")).await.unwrap();
     take(identity(None, true)).await.unwrap();
     drop(slot);
-    take(own()).await.unwrap();
+    take(owner_identity()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,17 +157,19 @@ async fn scoped_key_sets_but_cannot_lift_a_legal_hold() {
     owner.configure_locks("").await;
     owner.put("a", &[], "").await;
     let scoped = identity(Some(KeyScope { bucket: Some(BUCKET.to_owned()), ..KeyScope::default() }), false);
-    for (caller, hold, status) in [(scoped.clone(), "ON", 200), (scoped, "OFF", 403), (own(), "OFF", 200)] {
+    for (caller, hold, status) in
+        [(scoped.clone(), "ON", 200), (scoped, "OFF", 403), (owner_identity(), "OFF", 200)]
+    {
         let document = format!("<LegalHold><Status>{hold}</Status></LegalHold>");
-        let answer = owner.ask_as(caller, "PUT", "/photos/a?legal-hold", (&[], &document)).await;
-        assert_eq!(answer.status, status, "{hold}: {}", answer.text);
+        let response = owner.send_as(caller, "PUT", "/photos/a?legal-hold", (&[], &document)).await;
+        assert_eq!(response.status, status, "{hold}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn defaults_wait_for_the_gate_and_survive_a_restart() {
     let owner = Owner::new().await;
-    let closed = owner.site.objects_with(FeatureGate::closed()).budgets;
+    let closed = owner.cluster.objects_with(FeatureGate::closed()).budgets;
     closed.refresh_activation().await.unwrap();
     let unlimited = Limits { requests: Some(u64::MAX), retention_days: Some(u64::MAX), ..Limits::default() };
     assert_eq!(closed.limits(DEFAULT_PROJECT).await.unwrap(), unlimited);

@@ -1,4 +1,4 @@
-//! Documents that requests bring.
+//! Verification and normalization of XML and JSON request bodies.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lightningstor_sigv4::Algorithm;
@@ -11,12 +11,12 @@ const POLICY: &str = r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Acti
     "Resource": "arn:aws:s3:::photos/&#128512;"}}"#;
 const DELETE: &str = "<Delete><Object><Key>a</Key></Object></Delete>";
 
-fn sum(algorithm: Algorithm, document: &str) -> String {
+fn base64_digest(algorithm: Algorithm, document: &str) -> String {
     STANDARD.encode(compute(algorithm, document.as_bytes()).unwrap())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_document_changes_nothing() {
+async fn body_with_wrong_checksum_changes_nothing() {
     let owner = Owner::new().await;
     owner.put("a", &[], "").await;
     let rules = one_rule("<Status>Enabled</Status><Filter></Filter><Expiration><Days>1</Days></Expiration>");
@@ -27,58 +27,59 @@ async fn damaged_document_changes_nothing() {
         ("PUT", "?policy", POLICY),
         ("POST", "?delete", DELETE),
     ];
-    for (method, rest, document) in documents {
+    for (method, suffix, document) in documents {
         for (header, value, code) in [
-            ("content-md5", &*sum(Algorithm::Md5, "other"), "BadDigest"),
+            ("content-md5", &*base64_digest(Algorithm::Md5, "other"), "BadDigest"),
             ("content-md5", "other", "InvalidDigest"),
-            ("x-amz-checksum-crc32", &*sum(Algorithm::Crc32, "other"), "BadDigest"),
-            ("x-amz-checksum-sha256", &*sum(Algorithm::Sha256, "other"), "BadDigest"),
+            ("x-amz-checksum-crc32", &*base64_digest(Algorithm::Crc32, "other"), "BadDigest"),
+            ("x-amz-checksum-sha256", &*base64_digest(Algorithm::Sha256, "other"), "BadDigest"),
             ("x-amz-checksum-sha256", "other", "InvalidRequest"),
         ] {
-            let answer = owner.ask(method, rest, &[(header, value)], document).await;
-            assert_eq!(answer.status, 400, "{rest} {header}: {value}: {}", answer.text);
+            let response = owner.send(method, suffix, &[(header, value)], document).await;
+            assert_eq!(response.status, 400, "{suffix} {header}: {value}: {}", response.text);
             let code = format!("<Code>{code}</Code>");
-            assert!(answer.text.contains(&code), "{rest} {header}: {}", answer.text);
+            assert!(response.text.contains(&code), "{suffix} {header}: {}", response.text);
         }
     }
-    for (rest, status) in [("?lifecycle", 404), ("?tagging", 404), ("?policy", 404), ("/a", 200)] {
-        assert_eq!(owner.ask("GET", rest, &[], "").await.status, status, "{rest}");
+    for (suffix, status) in [("?lifecycle", 404), ("?tagging", 404), ("?policy", 404), ("/a", 200)] {
+        assert_eq!(owner.send("GET", suffix, &[], "").await.status, status, "{suffix}");
     }
-    assert!(!owner.ask("GET", "/a?tagging", &[], "").await.text.contains("team"));
-    for (method, rest, document) in documents {
-        let (md5, crc) = (sum(Algorithm::Md5, document), sum(Algorithm::Crc32, document));
+    assert!(!owner.send("GET", "/a?tagging", &[], "").await.text.contains("team"));
+    for (method, suffix, document) in documents {
+        let md5 = base64_digest(Algorithm::Md5, document);
+        let crc = base64_digest(Algorithm::Crc32, document);
         let headers = [("content-md5", &*md5), ("x-amz-checksum-crc32", &*crc)];
-        let answer = owner.ask(method, rest, &headers, document).await;
-        assert!(answer.status < 300, "{rest}: {}", answer.text);
+        let response = owner.send(method, suffix, &headers, document).await;
+        assert!(response.status < 300, "{suffix}: {}", response.text);
     }
-    assert_eq!(owner.ask("GET", "?policy", &[], "").await.text, POLICY);
-    assert_eq!(owner.ask("GET", "/a", &[], "").await.status, 404);
+    assert_eq!(owner.send("GET", "?policy", &[], "").await.text, POLICY);
+    assert_eq!(owner.send("GET", "/a", &[], "").await.status, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checksum_behind_a_document_is_compared_as_well() {
+async fn trailing_checksum_of_document_is_verified() {
     let owner = Owner::new().await;
     owner.put("a", &[], "").await;
-    owner.open().await;
+    owner.make_public().await;
     let bytes = DELETE.len().to_string();
     let headers = [
         ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
         ("x-amz-decoded-content-length", &*bytes),
         ("x-amz-trailer", "x-amz-checksum-crc32"),
     ];
-    for (summed, status, told) in
+    for (checksummed_text, status, expected_text) in
         [("other", 400, "<Code>BadDigest</Code>"), (DELETE, 200, "<Deleted><Key>a</Key></Deleted>")]
     {
-        let sum = sum(Algorithm::Crc32, summed);
-        let sent = format!("{:x}\r\n{DELETE}\r\n0\r\nx-amz-checksum-crc32:{sum}\r\n\r\n", DELETE.len());
-        let answer = owner.ask_openly("POST", "?delete", &headers, &sent).await;
-        assert_eq!(answer.status, status, "{}", answer.text);
-        assert!(answer.text.contains(told), "{}", answer.text);
+        let sum = base64_digest(Algorithm::Crc32, checksummed_text);
+        let body = format!("{:x}\r\n{DELETE}\r\n0\r\nx-amz-checksum-crc32:{sum}\r\n\r\n", DELETE.len());
+        let response = owner.send_anonymous("POST", "?delete", &headers, &body).await;
+        assert_eq!(response.status, status, "{}", response.text);
+        assert!(response.text.contains(expected_text), "{}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn object_is_deleted_however_its_name_is_written() {
+async fn delete_accepts_character_references_and_rejects_cdata() {
     let owner = Owner::new().await;
     for (name, status) in [
         ("\u{1f600}", 200),
@@ -90,14 +91,14 @@ async fn object_is_deleted_however_its_name_is_written() {
     ] {
         owner.put("%F0%9F%98%80", &[], "").await;
         let document = format!("<Delete><Object><Key>{name}</Key></Object></Delete>");
-        let answer = owner.ask("POST", "?delete", &[], &document).await;
-        assert_eq!(answer.status, status, "{name}: {}", answer.text);
+        let response = owner.send("POST", "?delete", &[], &document).await;
+        assert_eq!(response.status, status, "{name}: {}", response.text);
         assert!(
-            status == 200 || answer.text.contains("<Code>MalformedXML</Code>"),
+            status == 200 || response.text.contains("<Code>MalformedXML</Code>"),
             "{name}: {}",
-            answer.text
+            response.text
         );
-        let left = owner.ask("GET", "/%F0%9F%98%80", &[], "").await;
-        assert_eq!(left.status == 200, status == 400, "{name}");
+        let get_response = owner.send("GET", "/%F0%9F%98%80", &[], "").await;
+        assert_eq!(get_response.status == 200, status == 400, "{name}");
     }
 }

@@ -1,69 +1,85 @@
-//! Lifecycle rules, and what objects tell of them.
+//! Lifecycle rules and the `x-amz-expiration` header.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_that_would_end_more_than_it_says_is_refused() {
+async fn invalid_or_ambiguous_rules_are_rejected() {
     let owner = Owner::new().await;
-    let (on, all) = ("<Status>Enabled</Status>", "<Filter><Prefix></Prefix></Filter>");
-    let day = "<Expiration><Days>1</Days></Expiration>";
+    let enabled = "<Status>Enabled</Status>";
+    let match_all = "<Filter><Prefix></Prefix></Filter>";
+    let expire_after_day = "<Expiration><Days>1</Days></Expiration>";
     let tag = "<Filter><Tag><Key>a</Key><Value>1</Value></Tag></Filter>";
-    let old = "<NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>-1</NewerNoncurrentVersions>";
-    let (logs, large) = ("<Prefix>logs/</Prefix>", "<ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>");
+    let noncurrent =
+        "<NoncurrentDays>1</NoncurrentDays><NewerNoncurrentVersions>-1</NewerNoncurrentVersions>";
+    let logs = "<Prefix>logs/</Prefix>";
+    let large = "<ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>";
     let upload = "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation>\
                   </AbortIncompleteMultipartUpload>";
     for (rule, status) in [
-        (format!("{on}{all}{day}"), 200),
-        (format!("<Status>enabled</Status>{all}{day}"), 400),
-        (format!("<ID>{}</ID>{on}{all}{day}", "a".repeat(256)), 400),
-        (format!("{on}<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>{day}"), 400),
-        (format!("{on}{all}<NoncurrentVersionExpiration>{old}</NoncurrentVersionExpiration>"), 400),
-        (format!("{on}{all}<Expiration><Date>2030-01-01T10:00:00Z</Date></Expiration>"), 400),
-        (format!("{on}{tag}{day}"), 200),
-        (format!("{on}{all}{upload}"), 200),
-        (format!("{on}{tag}{upload}"), 400),
-        (format!("{on}<Filter>{large}</Filter>{upload}"), 400),
-        (format!("{on}{all}<NoncurrentVersionExpiration></NoncurrentVersionExpiration>"), 400),
-        (format!("{on}{day}"), 400),
-        (format!("{on}{logs}{day}"), 200),
-        (format!("{on}<Prefix></Prefix><Filter>{logs}</Filter>{day}"), 400),
-        (format!("{on}<Filter><And>{logs}{large}</And></Filter>{day}"), 200),
-        (format!("{on}<Filter><Prefix></Prefix><And>{logs}{large}</And></Filter>{day}"), 400),
-        (format!("{on}<Filter><Prefix><![CDATA[logs/]]></Prefix></Filter>{day}"), 400),
+        (format!("{enabled}{match_all}{expire_after_day}"), 200),
+        (format!("<Status>enabled</Status>{match_all}{expire_after_day}"), 400),
+        (format!("<ID>{}</ID>{enabled}{match_all}{expire_after_day}", "a".repeat(256)), 400),
+        (
+            format!(
+                "{enabled}<Filter><ObjectSizeLessThan>-1</ObjectSizeLessThan></Filter>{expire_after_day}"
+            ),
+            400,
+        ),
+        (
+            format!(
+                "{enabled}{match_all}<NoncurrentVersionExpiration>{noncurrent}</NoncurrentVersionExpiration>"
+            ),
+            400,
+        ),
+        (format!("{enabled}{match_all}<Expiration><Date>2030-01-01T10:00:00Z</Date></Expiration>"), 400),
+        (format!("{enabled}{tag}{expire_after_day}"), 200),
+        (format!("{enabled}{match_all}{upload}"), 200),
+        (format!("{enabled}{tag}{upload}"), 400),
+        (format!("{enabled}<Filter>{large}</Filter>{upload}"), 400),
+        (format!("{enabled}{match_all}<NoncurrentVersionExpiration></NoncurrentVersionExpiration>"), 400),
+        (format!("{enabled}{expire_after_day}"), 400),
+        (format!("{enabled}{logs}{expire_after_day}"), 200),
+        (format!("{enabled}<Prefix></Prefix><Filter>{logs}</Filter>{expire_after_day}"), 400),
+        (format!("{enabled}<Filter><And>{logs}{large}</And></Filter>{expire_after_day}"), 200),
+        (
+            format!("{enabled}<Filter><Prefix></Prefix><And>{logs}{large}</And></Filter>{expire_after_day}"),
+            400,
+        ),
+        (format!("{enabled}<Filter><Prefix><![CDATA[logs/]]></Prefix></Filter>{expire_after_day}"), 400),
     ] {
-        let answer = owner.ask("PUT", "?lifecycle", &[], &one_rule(&rule)).await;
-        assert_eq!(answer.status, status, "{rule}: {}", answer.text);
+        let response = owner.send("PUT", "?lifecycle", &[], &one_rule(&rule)).await;
+        assert_eq!(response.status, status, "{rule}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn object_is_told_with_the_day_on_which_it_ends() {
+async fn responses_carry_expiration_header() {
     let owner = Owner::new().await;
     let rule = "<ID>at the end</ID><Status>Enabled</Status><Filter><Prefix>logs/</Prefix></Filter>\
                 <Expiration><Date>2100-01-01T00:00:00Z</Date></Expiration>";
-    assert_eq!(owner.ask("PUT", "?lifecycle", &[], &one_rule(rule)).await.status, 200);
-    for (key, wanted) in [
+    assert_eq!(owner.send("PUT", "?lifecycle", &[], &one_rule(rule)).await.status, 200);
+    for (key, expected) in [
         ("/logs/a", "expiry-date=\"Fri, 01 Jan 2100 00:00:00 GMT\", rule-id=\"at%20the%20end\""),
         ("/other", ""),
     ] {
         for method in ["PUT", "GET", "HEAD"] {
-            let answer = owner.ask(method, key, &[], "").await;
-            assert_eq!(answer.header("x-amz-expiration"), wanted, "{method} {key}");
+            let response = owner.send(method, key, &[], "").await;
+            assert_eq!(response.header("x-amz-expiration"), expected, "{method} {key}");
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_get_names_that_no_others_have() {
+async fn generated_rule_ids_are_unique() {
     let owner = Owner::new().await;
     let rule = "<Status>Enabled</Status><Filter></Filter><Expiration><Days>1</Days></Expiration>";
-    // The second time, they come back with their names, and a new one stands before them.
+    // The second round resubmits the rules with their generated IDs, preceded by a new rule.
     let mut rules = one_rule(&format!("{rule}</Rule><Rule>{rule}"));
     for count in [2, 3] {
-        let answer = owner.ask("PUT", "?lifecycle", &[], &rules).await;
-        assert_eq!(answer.status, 200, "{}", answer.text);
-        let told = owner.ask("GET", "?lifecycle", &[], "").await.text;
-        assert_eq!(told.matches("<ID>").count(), count, "{told}");
-        rules = told.replacen("<Rule>", &format!("<Rule>{rule}</Rule><Rule>"), 1);
+        let response = owner.send("PUT", "?lifecycle", &[], &rules).await;
+        assert_eq!(response.status, 200, "{}", response.text);
+        let configuration = owner.send("GET", "?lifecycle", &[], "").await.text;
+        assert_eq!(configuration.matches("<ID>").count(), count, "{configuration}");
+        rules = configuration.replacen("<Rule>", &format!("<Rule>{rule}</Rule><Rule>"), 1);
     }
 }

@@ -1,10 +1,10 @@
-//! Locks of objects, and policies that bound them.
+//! Object Lock, and bucket policies that restrict it.
 
 use time::{Duration, format_description::well_known::Rfc3339};
 
 use super::*;
 
-/// At most ten days, only such as somebody may take back, and no legal hold ends.
+/// Denies retention beyond ten days, compliance mode, and the removal of a legal hold.
 const POLICY: &str = r#"{"Statement": [
     {"Effect": "Deny", "Principal": "*", "Action": ["s3:PutObject", "s3:PutObjectRetention"],
         "Resource": "arn:aws:s3:::photos/*",
@@ -16,7 +16,7 @@ const POLICY: &str = r#"{"Statement": [
 ]}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policy_bounds_locks_of_uploads_and_of_objects_that_are_there() {
+async fn policy_restricts_locks_on_new_and_existing_objects() {
     let owner = Owner::new().await;
     let versions = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     let locks =
@@ -24,8 +24,8 @@ async fn policy_bounds_locks_of_uploads_and_of_objects_that_are_there() {
     for (query, data, status) in
         [("?versioning", versions, 200), ("?object-lock", locks, 200), ("?policy", POLICY, 204)]
     {
-        let answer = owner.ask("PUT", query, &[], data).await;
-        assert_eq!(answer.status, status, "{query}: {}", answer.text);
+        let response = owner.send("PUT", query, &[], data).await;
+        assert_eq!(response.status, status, "{query}: {}", response.text);
     }
     owner.put("a", &[], "").await;
     for (mode, days, status) in
@@ -33,30 +33,33 @@ async fn policy_bounds_locks_of_uploads_and_of_objects_that_are_there() {
     {
         let until = (OffsetDateTime::now_utc() + Duration::days(days)).format(&Rfc3339).unwrap();
         let headers = [("x-amz-object-lock-mode", mode), ("x-amz-object-lock-retain-until-date", &*until)];
-        let answer = owner.ask("PUT", "/b", &headers, "").await;
-        assert_eq!(answer.status, status, "{headers:?}: {}", answer.text);
+        let response = owner.send("PUT", "/b", &headers, "").await;
+        assert_eq!(response.status, status, "{headers:?}: {}", response.text);
         let body =
             format!("<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>");
-        let answer = owner.ask("PUT", "/a?retention", &[], &body).await;
-        assert_eq!(answer.status, status, "{body}: {}", answer.text);
+        let response = owner.send("PUT", "/a?retention", &[], &body).await;
+        assert_eq!(response.status, status, "{body}: {}", response.text);
     }
     for (hold, status) in [("ON", 200), ("OFF", 403)] {
         let body = format!("<LegalHold><Status>{hold}</Status></LegalHold>");
-        let answer = owner.ask("PUT", "/a?legal-hold", &[], &body).await;
-        assert_eq!(answer.status, status, "{body}: {}", answer.text);
+        let response = owner.send("PUT", "/a?legal-hold", &[], &body).await;
+        assert_eq!(response.status, status, "{body}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lock_that_a_bucket_cannot_give_is_refused_before_any_data_is_sent() {
+async fn lock_headers_are_rejected_without_bucket_object_lock() {
     let owner = Owner::new().await;
     owner.put("a", &[], "").await;
-    let (held, source) = (("x-amz-object-lock-legal-hold", "ON"), ("x-amz-copy-source", "photos/a"));
-    for (method, rest, headers) in
-        [("PUT", "/b", &[held][..]), ("PUT", "/b", &[held, source]), ("POST", "/b?uploads", &[held])]
-    {
-        let answer = owner.ask(method, rest, headers, "").await;
-        let is_told = answer.text.contains("Bucket is missing Object Lock Configuration");
-        assert!(answer.status == 400 && is_told, "{method} {rest} {headers:?}: {}", answer.text);
+    let legal_hold = ("x-amz-object-lock-legal-hold", "ON");
+    let source = ("x-amz-copy-source", "photos/a");
+    for (method, suffix, headers) in [
+        ("PUT", "/b", &[legal_hold][..]),
+        ("PUT", "/b", &[legal_hold, source]),
+        ("POST", "/b?uploads", &[legal_hold]),
+    ] {
+        let response = owner.send(method, suffix, headers, "").await;
+        let has_message = response.text.contains("Bucket is missing Object Lock Configuration");
+        assert!(response.status == 400 && has_message, "{method} {suffix} {headers:?}: {}", response.text);
     }
 }

@@ -33,15 +33,15 @@ impl Owner {
             let has_data = method == "PUT" && path != "/plasmavmc";
             let data = "x".repeat(9_000);
             let body = if has_data { data.as_str() } else { "" };
-            let answer = self.ask_as(Identity::of_project(project), method, path, (&[], body)).await;
-            assert_eq!(answer.status, status, "{caller}: {}", answer.text);
-            assert!(method != "GET" || status != 200 || answer.text == data, "{caller}");
+            let response = self.send_as(Identity::for_project(project), method, path, (&[], body)).await;
+            assert_eq!(response.status, status, "{caller}: {}", response.text);
+            assert!(method != "GET" || status != 200 || response.text == data, "{caller}");
         })
     }
 
     async fn with_legacy_bucket(project: &str, paths: &[&str]) -> Self {
         let owner = Self::new().await;
-        owner.site.settled().await;
+        owner.cluster.settled().await;
         for path in ["/plasmavmc"].iter().chain(paths) {
             owner.expect(project, "PUT", path, 200).await;
         }
@@ -51,16 +51,16 @@ impl Owner {
     async fn allow_default(&self, project: &str) {
         let policy = r#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "100000000001"},
             "Action": "s3:*", "Resource": "arn:aws:s3:::plasmavmc/*"}}"#;
-        let answer =
-            self.ask_as(Identity::of_project(project), "PUT", "/plasmavmc?policy", (&[], policy)).await;
-        assert_eq!(answer.status, 204, "{}", answer.text);
+        let response =
+            self.send_as(Identity::for_project(project), "PUT", "/plasmavmc?policy", (&[], policy)).await;
+        assert_eq!(response.status, 204, "{}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_system_bucket_is_closed_and_its_key_is_recreated() {
+async fn new_system_bucket_is_private_and_its_key_is_recreated() {
     let owner = Owner::new().await;
-    owner.site.settled().await;
+    owner.cluster.settled().await;
     let objects = &owner.objects;
     assert_eq!(ensure(objects).await, State::Ready);
     owner.expect(SYSTEM_PROJECT, "PUT", IMAGE, 200).await;
@@ -68,8 +68,10 @@ async fn new_system_bucket_is_closed_and_its_key_is_recreated() {
     owner.expect(DEFAULT_PROJECT, "GET", IMAGE, 403).await;
     owner.expect(DEFAULT_PROJECT, "PUT", "/plasmavmc", 409).await;
 
-    owner.ask_as(Identity::of_project(SYSTEM_PROJECT), "PUT", "/plasmavmc/a", (&[], &"x".repeat(999))).await;
-    let bucket = objects.catalog.bucket_now("plasmavmc").await.unwrap().unwrap();
+    owner
+        .send_as(Identity::for_project(SYSTEM_PROJECT), "PUT", "/plasmavmc/a", (&[], &"x".repeat(999)))
+        .await;
+    let bucket = objects.catalog.fetch_bucket("plasmavmc").await.unwrap().unwrap();
     assert!(objects.head(&bucket, "a").await.unwrap().inline.is_empty());
 
     let key = keys::access_key("PK1");
@@ -82,14 +84,14 @@ async fn new_system_bucket_is_closed_and_its_key_is_recreated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn plasmavmc_bucket_changes_owner_after_all_nodes_are_upgraded() {
     let owner = Owner::with_legacy_bucket(DEFAULT_PROJECT, &[IMAGE]).await;
-    assert!(matches!(ensure(&owner.site.objects_with(FeatureGate::closed())).await, State::Blocked(_)));
+    assert!(matches!(ensure(&owner.cluster.objects_with(FeatureGate::closed())).await, State::Blocked(_)));
     owner.expect(DEFAULT_PROJECT, "GET", IMAGE, 200).await;
 
     assert_eq!(ensure(&owner.objects).await, State::Ready);
 
     owner.expect(SYSTEM_PROJECT, "GET", IMAGE, 200).await;
     owner.expect(DEFAULT_PROJECT, "GET", IMAGE, 403).await;
-    assert_eq!(owner.objects.quota_usage.of(DEFAULT_PROJECT).await.unwrap().buckets.count, 1);
+    assert_eq!(owner.objects.quota_usage.project_usage(DEFAULT_PROJECT).await.unwrap().buckets.count, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

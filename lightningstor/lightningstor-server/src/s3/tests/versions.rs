@@ -3,64 +3,64 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_for_a_deleted_object_is_told_which_version_says_so() {
+async fn read_of_deleted_object_reports_delete_marker() {
     let owner = Owner::new().await;
-    owner.enable_versions().await;
+    owner.enable_versioning().await;
     owner.put("a", &[], "0123456789").await;
-    let marker = owner.ask("DELETE", "/a", &[], "").await.header("x-amz-version-id").to_owned();
-    for (rest, status, allowed) in
+    let marker = owner.send("DELETE", "/a", &[], "").await.header("x-amz-version-id").to_owned();
+    for (suffix, status, allowed) in
         [("/a".to_owned(), 404, ""), (format!("/a?versionId={marker}"), 405, "DELETE")]
     {
         for method in ["GET", "HEAD"] {
-            let answer = owner.ask(method, &rest, &[], "").await;
-            assert_eq!((answer.status, answer.header("allow")), (status, allowed), "{method} {rest}");
-            assert_eq!(answer.header("x-amz-version-id"), marker, "{method} {rest}");
-            assert_eq!(answer.header("x-amz-delete-marker"), "true", "{method} {rest}");
-            assert_eq!(answer.headers.contains_key("last-modified"), status == 405, "{method} {rest}");
+            let response = owner.send(method, &suffix, &[], "").await;
+            assert_eq!((response.status, response.header("allow")), (status, allowed), "{method} {suffix}");
+            assert_eq!(response.header("x-amz-version-id"), marker, "{method} {suffix}");
+            assert_eq!(response.header("x-amz-delete-marker"), "true", "{method} {suffix}");
+            assert_eq!(response.headers.contains_key("last-modified"), status == 405, "{method} {suffix}");
         }
     }
-    assert_eq!(owner.ask("GET", "/b", &[], "").await.header("x-amz-delete-marker"), "");
+    assert_eq!(owner.send("GET", "/b", &[], "").await.header("x-amz-delete-marker"), "");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn versions_and_deletions_are_told_in_their_order() {
+async fn listing_interleaves_versions_and_delete_markers() {
     let owner = Owner::new().await;
-    owner.enable_versions().await;
-    for (key, is_there) in [("a", true), ("a", false), ("a", true), ("a", false), ("b", true)] {
-        if is_there {
+    owner.enable_versioning().await;
+    for (key, is_put) in [("a", true), ("a", false), ("a", true), ("a", false), ("b", true)] {
+        if is_put {
             owner.put(key, &[], "").await;
         } else {
-            assert_eq!(owner.ask("DELETE", &format!("/{key}"), &[], "").await.status, 204);
+            assert_eq!(owner.send("DELETE", &format!("/{key}"), &[], "").await.status, 204);
         }
     }
-    let listed = owner.ask("GET", "?versions", &[], "").await.text;
-    let kinds = listed.split('<').filter_map(|element| match element {
+    let listing = owner.send("GET", "?versions", &[], "").await.text;
+    let kinds = listing.split('<').filter_map(|element| match element {
         "DeleteMarker>" => Some('-'),
         "Version>" => Some('+'),
         _ => None,
     });
-    assert_eq!(kinds.collect::<String>(), "-+-++", "{listed}");
-    assert!(listed.ends_with("</ListVersionsResult>"), "{listed}");
+    assert_eq!(kinds.collect::<String>(), "-+-++", "{listing}");
+    assert!(listing.ends_with("</ListVersionsResult>"), "{listing}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn object_that_is_named_twice_is_deleted_once() {
+async fn duplicate_key_in_batch_is_deleted_once() {
     let owner = Owner::new().await;
-    owner.enable_versions().await;
+    owner.enable_versioning().await;
     owner.put("a", &[], "").await;
-    let named = "<Object><Key>a</Key></Object>".repeat(2);
-    let deleted = owner.ask("POST", "?delete", &[], &format!("<Delete>{named}</Delete>")).await;
+    let entries = "<Object><Key>a</Key></Object>".repeat(2);
+    let deleted = owner.send("POST", "?delete", &[], &format!("<Delete>{entries}</Delete>")).await;
     assert_eq!(deleted.text.matches("<Deleted>").count(), 1, "{}", deleted.text);
-    let listed = owner.ask("GET", "?versions", &[], "").await;
-    assert_eq!(listed.text.matches("<DeleteMarker>").count(), 1, "{}", listed.text);
+    let listing = owner.send("GET", "?versions", &[], "").await;
+    assert_eq!(listing.text.matches("<DeleteMarker>").count(), 1, "{}", listing.text);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_object_of_many_is_deleted_only_if_it_is_as_its_client_wants_it() {
+async fn batch_delete_checks_each_key_and_precondition() {
     let owner = Owner::new().await;
     owner.put("a", &[], "0123456789").await;
     let long = format!("<Key>{}</Key>", "k".repeat(1_025));
-    for (object, told) in [
+    for (object, expected_text) in [
         ("<Key>a</Key><ETag>\"0\"</ETag>", "<Code>PreconditionFailed</Code>"),
         ("<Key>a</Key><Size>5</Size>", "<Code>PreconditionFailed</Code>"),
         ("<Key></Key>", "<Code>UserKeyMustBeSpecified</Code>"),
@@ -69,22 +69,22 @@ async fn each_object_of_many_is_deleted_only_if_it_is_as_its_client_wants_it() {
         ("<Key>a</Key><ETag>*</ETag>", "<Code>NoSuchKey</Code>"),
     ] {
         let document = format!("<Delete><Object>{object}</Object></Delete>");
-        let answer = owner.ask("POST", "?delete", &[], &document).await;
-        assert_eq!(answer.status, 200, "{object}: {}", answer.text);
-        assert!(answer.text.contains(told), "{object}: {}", answer.text);
+        let response = owner.send("POST", "?delete", &[], &document).await;
+        assert_eq!(response.status, 200, "{object}: {}", response.text);
+        assert!(response.text.contains(expected_text), "{object}: {}", response.text);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_versions_are_for_those_who_may_read_them_however_their_parameter_is_written() {
+async fn percent_encoded_version_id_requires_version_permission() {
     let owner = Owner::new().await;
-    owner.enable_versions().await;
+    owner.enable_versioning().await;
     owner.put("a", &[], "old").await;
-    let old = owner.ask("HEAD", "/a", &[], "").await.header("x-amz-version-id").to_owned();
+    let old = owner.send("HEAD", "/a", &[], "").await.header("x-amz-version-id").to_owned();
     owner.put("a", &[], "new").await;
     let policy = r#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "200000000002"},
         "Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::photos/*"}}"#;
-    assert_eq!(owner.ask("PUT", "?policy", &[], policy).await.status, 204);
+    assert_eq!(owner.send("PUT", "?policy", &[], policy).await.status, 204);
     for (method, query, status) in [
         ("GET", String::new(), 200),
         ("GET", format!("?versionId={old}"), 403),
@@ -92,7 +92,7 @@ async fn old_versions_are_for_those_who_may_read_them_however_their_parameter_is
         ("DELETE", format!("?%76ersionId={old}"), 403),
     ] {
         let uri = format!("/{BUCKET}/a{query}");
-        let answer = owner.ask_as(Identity::of_project("other"), method, &uri, (&[], "")).await;
-        assert_eq!(answer.status, status, "{method} {query}: {}", answer.text);
+        let response = owner.send_as(Identity::for_project("other"), method, &uri, (&[], "")).await;
+        assert_eq!(response.status, status, "{method} {query}: {}", response.text);
     }
 }
