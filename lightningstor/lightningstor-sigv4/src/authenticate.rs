@@ -1,10 +1,10 @@
-//! Reads who signed a request, from its `Authorization` header or from a presigned link.
+//! Parses a request's signature from its `Authorization` header or its presigned URL.
 
 use time::{Duration, OffsetDateTime};
 
 use crate::{
     AuthError, AuthType, Body, Claim, Digest, Endpoint, Fault, Payload, Request,
-    claim::{ALGORITHM, Stated},
+    claim::{ALGORITHM, SignatureParams},
     payload,
     query::Query,
     scope::parse_credential,
@@ -12,38 +12,41 @@ use crate::{
     timestamp,
 };
 
-/// How far a client's clock may be off, and so for how long a request can be sent again.
+/// The maximum clock skew, which also bounds how long a request can be replayed.
 pub(crate) const SKEW_MAX: Duration = Duration::minutes(15);
 
-/// How long a link may live, or a form.
-pub(crate) const LIFE_MAX: Duration = Duration::days(7);
+/// The maximum lifetime of a presigned URL or a signed form.
+pub(crate) const LIFETIME_MAX: Duration = Duration::days(7);
 
-/// Who sent a request.
+/// The sender of a request.
 #[derive(Debug)]
 pub enum Caller {
-    /// Nobody said: only a bucket's policy can let them in. Their payload is read by the [`Body`].
+    /// The request is unsigned, so only the bucket's own permissions can grant access. The [`Body`] decodes
+    /// its payload.
     Anonymous(Payload, Body),
-    /// Somebody who still has to be believed.
+    /// The request has a signature, which has not been verified yet.
     Signed(Box<Claim>),
 }
 
-/// Reads who signed a request. Everything but the signature is checked here, so that no key is looked up for nothing.
+/// Parses a request's credentials. Everything except the signature itself is checked here, so that an invalid
+/// request costs no key lookup.
 ///
 /// # Errors
-/// All of [`AuthError`], but for those of forms and of signatures.
+/// If the credentials are malformed or expired, or a required header is missing, invalid or unsigned.
 pub fn authenticate(
     request: &Request<'_>,
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Caller, AuthError> {
-    match read(request, None, endpoint, now)? {
+    match parse_claim(request, None, endpoint, now)? {
         Some(claim) => Ok(Caller::Signed(Box::new(claim))),
         None => anonymous(request),
     }
 }
 
-/// The same for other services than S3, whose clients sign the SHA-256 of a payload without saying it. So the payload has to be here already, and
-/// needs no other check. `None`: nobody has signed the request.
+/// Like [`authenticate()`], for services other than S3. Their clients sign the payload's SHA-256 without
+/// sending it in a header, so the caller must pass the whole payload, which needs no further check. Returns
+/// `None` if the request is unsigned.
 ///
 /// # Errors
 /// As for [`authenticate()`].
@@ -53,31 +56,31 @@ pub fn authenticate_whole(
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Option<Claim>, AuthError> {
-    read(request, Some(&Digest::of(payload).to_string()), endpoint, now)
+    parse_claim(request, Some(&Digest::of(payload).to_string()), endpoint, now)
 }
 
-/// `hash` is what is signed of the payload, where no header has to say it.
-fn read(
+/// If `payload_hash` is set, it takes the place of the `x-amz-content-sha256` header.
+fn parse_claim(
     request: &Request<'_>,
-    hash: Option<&str>,
+    payload_hash: Option<&str>,
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Option<Claim>, AuthError> {
     let query = Query::parse(request.query)?;
-    match (request.only("authorization")?, query.signs()) {
+    match (request.single_value("authorization")?, query.has_signature()) {
         (Some(_), true) => Err(AuthError::TwoWays),
         (Some(authorization), false) => {
-            by_header(request, (&query, hash), authorization, endpoint, now).map(Some)
+            claim_from_header(request, (&query, payload_hash), authorization, endpoint, now).map(Some)
         }
-        (None, true) => by_link(request, (&query, hash), endpoint, now).map(Some),
+        (None, true) => claim_from_query(request, (&query, payload_hash), endpoint, now).map(Some),
         (None, false) => Ok(None),
     }
 }
 
 fn anonymous(request: &Request<'_>) -> Result<Caller, AuthError> {
-    let declared = request.only(payload::HEADER)?.unwrap_or(payload::UNSIGNED);
+    let declared = request.single_value(payload::HEADER)?.unwrap_or(payload::UNSIGNED);
     match Payload::parse(declared, request)? {
-        // There is no signature for the first chunk's to follow from.
+        // Signed chunks need the request's signature as their seed.
         Payload::Chunked { signed: true, .. } => Err(AuthError::ContentSha256 { found: declared.to_owned() }),
         payload => {
             let body = Body::new(&payload, None);
@@ -86,25 +89,25 @@ fn anonymous(request: &Request<'_>) -> Result<Caller, AuthError> {
     }
 }
 
-fn by_header(
+fn claim_from_header(
     request: &Request<'_>,
-    (query, hash): (&Query, Option<&str>),
+    (query, payload_hash): (&Query, Option<&str>),
     authorization: &str,
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Claim, AuthError> {
     let parts = parse_authorization(authorization)?;
-    let signed_at = date(request, parts.signed_headers)?;
+    let signed_at = signing_time(request, parts.signed_headers)?;
     if (now - signed_at).abs() > SKEW_MAX {
         return Err(AuthError::Skewed { signed_at, now });
     }
-    let stated = parts.stated(request, endpoint, signed_at)?;
-    stated.signed_headers.cover(request)?;
-    let declared = match hash {
-        Some(hash) => hash,
-        None => request.only(payload::HEADER)?.unwrap_or_default(),
+    let params = parts.into_params(request, endpoint, signed_at)?;
+    params.signed_headers.check_coverage(request)?;
+    let declared = match payload_hash {
+        Some(payload_hash) => payload_hash,
+        None => request.single_value(payload::HEADER)?.unwrap_or_default(),
     };
-    Claim::new(request, query, stated, declared, Payload::parse(declared, request)?)
+    Claim::new(request, query, params, declared, Payload::parse(declared, request)?)
 }
 
 /// The three parts of an `Authorization` header.
@@ -115,29 +118,39 @@ pub(crate) struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    pub(crate) fn stated(
+    pub(crate) fn into_params(
         self,
         request: &Request<'_>,
         endpoint: &Endpoint,
         signed_at: OffsetDateTime,
-    ) -> Result<Stated<'a>, AuthError> {
+    ) -> Result<SignatureParams<'a>, AuthError> {
         let Self { credential, signed_headers, signature } = self;
-        let (access_key, scope) = parse_credential(credential, endpoint, signed_at).map_err(in_header)?;
-        let session_token = request.only("x-amz-security-token")?.map(str::to_owned);
+        let (access_key, scope) =
+            parse_credential(credential, endpoint, signed_at).map_err(malformed_header)?;
+        let session_token = request.single_value("x-amz-security-token")?.map(str::to_owned);
         let auth_type = AuthType::Header;
-        Ok(Stated { auth_type, access_key, scope, signed_at, signed_headers, signature, session_token })
+        Ok(SignatureParams {
+            auth_type,
+            access_key,
+            scope,
+            signed_at,
+            signed_headers,
+            signature,
+            session_token,
+        })
     }
 }
 
-fn in_header(fault: Fault) -> AuthError {
+fn malformed_header(fault: Fault) -> AuthError {
     AuthError::Malformed { auth: AuthType::Header, fault }
 }
 
-fn in_link(fault: Fault) -> AuthError {
+fn malformed_query(fault: Fault) -> AuthError {
     AuthError::Malformed { auth: AuthType::Link, fault }
 }
 
-/// `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`, with or without the spaces behind the commas.
+/// Parses `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`. The spaces after the commas are
+/// optional.
 pub(crate) fn parse_authorization(text: &str) -> Result<Parts<'_>, AuthError> {
     let (algorithm, rest) = text.split_once(' ').unwrap_or((text, ""));
     if algorithm != ALGORITHM {
@@ -147,26 +160,26 @@ pub(crate) fn parse_authorization(text: &str) -> Result<Parts<'_>, AuthError> {
     let mut values = [None; 3];
     for part in rest.split(',').map(str::trim).filter(|part| !part.is_empty()) {
         let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        let place = names.iter().position(|known| *known == name);
-        let place = place.ok_or_else(|| in_header(Fault::Part { found: part.to_owned() }))?;
-        if values[place].replace(value).is_some() {
-            return Err(in_header(Fault::Repeated(names[place])));
+        let index = names.iter().position(|known| *known == name);
+        let index = index.ok_or_else(|| malformed_header(Fault::Part { found: part.to_owned() }))?;
+        if values[index].replace(value).is_some() {
+            return Err(malformed_header(Fault::Repeated(names[index])));
         }
     }
-    let required = |at: usize| values[at].ok_or_else(|| in_header(Fault::Missing(names[at])));
+    let required = |index: usize| values[index].ok_or_else(|| malformed_header(Fault::Missing(names[index])));
     Ok(Parts {
         credential: required(0)?,
-        signed_headers: SignedHeaders::parse(required(1)?).map_err(in_header)?,
-        signature: Digest::parse(required(2)?).ok_or_else(|| in_header(Fault::Signature))?,
+        signed_headers: SignedHeaders::parse(required(1)?).map_err(malformed_header)?,
+        signature: Digest::parse(required(2)?).ok_or_else(|| malformed_header(Fault::Signature))?,
     })
 }
 
-/// `x-amz-date`, or else `Date`, which then has to be signed as well.
-fn date(request: &Request<'_>, signed: SignedHeaders<'_>) -> Result<OffsetDateTime, AuthError> {
-    if let Some(date) = request.only("x-amz-date")? {
+/// The signing time from `x-amz-date`, or else from `Date`, which must then be signed.
+fn signing_time(request: &Request<'_>, signed: SignedHeaders<'_>) -> Result<OffsetDateTime, AuthError> {
+    if let Some(date) = request.single_value("x-amz-date")? {
         return timestamp::parse(date).ok_or(AuthError::NoDate);
     }
-    let date = request.only("date")?.and_then(timestamp::parse_http).ok_or(AuthError::NoDate)?;
+    let date = request.single_value("date")?.and_then(timestamp::parse_http).ok_or(AuthError::NoDate)?;
     if signed.contains("date") {
         Ok(date)
     } else {
@@ -174,72 +187,72 @@ fn date(request: &Request<'_>, signed: SignedHeaders<'_>) -> Result<OffsetDateTi
     }
 }
 
-fn by_link(
+fn claim_from_query(
     request: &Request<'_>,
-    (query, hash): (&Query, Option<&str>),
+    (query, payload_hash): (&Query, Option<&str>),
     endpoint: &Endpoint,
     now: OffsetDateTime,
 ) -> Result<Claim, AuthError> {
-    if query.signs_v2() {
+    if query.lacks_v4_parameters() {
         return Err(AuthError::Algorithm { found: "AWSAccessKeyId".to_owned() });
     }
-    let algorithm = query.required("X-Amz-Algorithm").map_err(in_link)?;
+    let algorithm = query.required("X-Amz-Algorithm").map_err(malformed_query)?;
     if algorithm != ALGORITHM {
         return Err(AuthError::Algorithm { found: algorithm });
     }
-    let signed_headers = query.required("X-Amz-SignedHeaders").map_err(in_link)?;
-    let stated = state_link(query, &signed_headers, endpoint).map_err(in_link)?;
-    live(query, stated.signed_at, now)?;
-    stated.signed_headers.cover(request)?;
-    // Who presigns may put the header into the link instead.
-    let in_query = query.only("X-Amz-Content-Sha256").map_err(in_link)?;
-    let said = request.only(payload::HEADER)?.or(in_query.as_deref());
-    let declared = hash.or(said).unwrap_or(payload::UNSIGNED);
-    Claim::new(request, query, stated, declared, Payload::parse(declared, request)?)
+    let signed_headers = query.required("X-Amz-SignedHeaders").map_err(malformed_query)?;
+    let params = parse_presigned_params(query, &signed_headers, endpoint).map_err(malformed_query)?;
+    check_url_expiry(query, params.signed_at, now)?;
+    params.signed_headers.check_coverage(request)?;
+    // A presigned URL may carry this header in its query.
+    let in_query = query.single_value("X-Amz-Content-Sha256").map_err(malformed_query)?;
+    let sent_hash = request.single_value(payload::HEADER)?.or(in_query.as_deref());
+    let declared = payload_hash.or(sent_hash).unwrap_or(payload::UNSIGNED);
+    Claim::new(request, query, params, declared, Payload::parse(declared, request)?)
 }
 
-/// What a link says about its signature.
-pub(crate) fn state_link<'a>(
+/// Parses the signature parameters of a presigned URL.
+pub(crate) fn parse_presigned_params<'a>(
     query: &Query,
     signed_headers: &'a str,
     endpoint: &Endpoint,
-) -> Result<Stated<'a>, Fault> {
+) -> Result<SignatureParams<'a>, Fault> {
     let date = query.required("X-Amz-Date")?;
     let signed_at = timestamp::parse(&date).ok_or(Fault::Time { found: date })?;
     let (access_key, scope) = parse_credential(&query.required("X-Amz-Credential")?, endpoint, signed_at)?;
-    Ok(Stated {
+    Ok(SignatureParams {
         auth_type: AuthType::Link,
         access_key,
         scope,
         signed_at,
         signed_headers: SignedHeaders::parse(signed_headers)?,
         signature: Digest::parse(&query.required("X-Amz-Signature")?).ok_or(Fault::Signature)?,
-        session_token: query.only("X-Amz-Security-Token")?,
+        session_token: query.single_value("X-Amz-Security-Token")?,
     })
 }
 
-fn live(query: &Query, signed_at: OffsetDateTime, now: OffsetDateTime) -> Result<(), AuthError> {
-    let found = query.required("X-Amz-Expires").map_err(in_link)?;
-    let seconds = life(&found).ok_or_else(|| in_link(Fault::Expires { found }))?;
-    within(signed_at, seconds, now)
+fn check_url_expiry(query: &Query, signed_at: OffsetDateTime, now: OffsetDateTime) -> Result<(), AuthError> {
+    let found = query.required("X-Amz-Expires").map_err(malformed_query)?;
+    let lifetime = parse_lifetime(&found).ok_or_else(|| malformed_query(Fault::Expires { found }))?;
+    check_validity_period(signed_at, lifetime, now)
 }
 
-/// Whole seconds, more than none and at most seven days.
-fn life(text: &str) -> Option<Duration> {
-    let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-    let life = text.parse().ok().filter(|_| digits).map(Duration::seconds)?;
-    (life.is_positive() && life <= LIFE_MAX).then_some(life)
+/// Parses `X-Amz-Expires`: whole seconds, from one second to seven days.
+fn parse_lifetime(text: &str) -> Option<Duration> {
+    let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+    let lifetime = text.parse().ok().filter(|_| is_digits).map(Duration::seconds)?;
+    (lifetime.is_positive() && lifetime <= LIFETIME_MAX).then_some(lifetime)
 }
 
-/// Whether something that was signed for a while is alive.
-pub(crate) fn within(
+/// Checks that a signature has not expired, and is not dated further in the future than the allowed skew.
+pub(crate) fn check_validity_period(
     signed_at: OffsetDateTime,
-    life: Duration,
+    lifetime: Duration,
     now: OffsetDateTime,
 ) -> Result<(), AuthError> {
     let age = now - signed_at;
     if age < -SKEW_MAX {
         return Err(AuthError::NotYet { at: signed_at });
     }
-    if age > life { Err(AuthError::Expired { at: signed_at.saturating_add(life) }) } else { Ok(()) }
+    if age > lifetime { Err(AuthError::Expired { at: signed_at.saturating_add(lifetime) }) } else { Ok(()) }
 }

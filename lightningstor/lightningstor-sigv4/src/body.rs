@@ -1,12 +1,12 @@
-//! Reads a payload as its request said that it comes, without ever holding all of it.
+//! Decodes and verifies a payload as a stream, in the format that its request declared.
 //!
-//! What a reader may do with what it gets:
-//! - Data of signed chunks is handed out when the signature of its chunk was right, and never before; a chunk that did not
-//!   arrive in one piece is held until then, at most [`CHUNK_BYTES_MAX`] of it.
-//! - All other data is handed out as it arrives. It may be written where nobody reads it.
-//! - No data may become visible before [`Body::finish`] said that it was all: a signature over the whole, the announced
-//!   length and the trailers are known only then, and who cuts a payload off between two chunks breaks none of their
-//!   signatures.
+//! Guarantees and obligations:
+//! - A signed chunk's data is returned only after its signature is verified. A chunk that arrives in several
+//!   pieces is buffered until then, up to [`CHUNK_BYTES_MAX`] bytes.
+//! - All other data is returned as it arrives. The caller may store it where readers cannot see it.
+//! - No data may become visible before [`Body::finish`] succeeds. Only then are the payload's hash, its
+//!   declared length and the trailers verified, and truncating a payload between two chunks does not
+//!   invalidate their signatures.
 
 mod chain;
 mod chunks;
@@ -21,47 +21,47 @@ pub use self::chunks::CHUNK_BYTES_MAX;
 use self::chunks::Chunks;
 use crate::{Checksum, Code, Digest, Mismatch, Payload};
 
-/// Why a payload is not the one that was announced. Nothing of it may be kept.
+/// A mismatch between a payload and what its request declared. The whole payload must be discarded.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
-    /// It ended early, or went on.
+    /// The payload is shorter or longer than declared.
     #[error("the payload is shorter or longer than announced")]
     Length,
-    /// What should be the head of a chunk is something else.
+    /// The `aws-chunked` framing is malformed.
     #[error(
         "the payload is not framed as aws-chunked: <hexadecimal size>[;chunk-signature=<signature>], data, line breaks"
     )]
     Framing,
-    /// A signed chunk that nobody would hold.
+    /// A signed chunk is too large to buffer.
     #[error("a signed chunk of {bytes} bytes; at most {CHUNK_BYTES_MAX} are allowed")]
     ChunkSize {
-        /// As its head says.
+        /// The size in the chunk header.
         bytes: u64,
     },
-    /// The data of a chunk, or the trailers, are not what was signed, or not in their place.
+    /// A chunk or the trailers do not match their signature, or are out of order.
     #[error("the signature of a chunk or of the trailers does not match")]
     Signature(Box<Mismatch>),
-    /// The whole is not what was signed.
+    /// The payload does not match the signed SHA-256.
     #[error("the payload's SHA-256 is {found}; {signed} was signed")]
     Hash {
-        /// Of what arrived.
+        /// The hash of the received payload.
         found: Digest,
-        /// In `x-amz-content-sha256`.
+        /// The hash in `x-amz-content-sha256`.
         signed: Digest,
     },
-    /// Not the trailers that `x-amz-trailer` announced.
+    /// The trailers are not those declared in `x-amz-trailer`.
     #[error("the trailers do not match x-amz-trailer")]
     Trailers,
-    /// A trailer that is no value of its function.
+    /// A trailer's value is not a valid checksum for its algorithm.
     #[error("{name} is not a valid Base64 checksum")]
     Checksum {
-        /// The trailer.
+        /// The trailer's name.
         name: &'static str,
     },
 }
 
 impl BodyError {
-    /// S3's code for it.
+    /// The S3 error code.
     pub fn code(&self) -> Code {
         match self {
             Self::Length | Self::Framing => Code::IncompleteBody,
@@ -74,7 +74,7 @@ impl BodyError {
     }
 }
 
-/// A payload on its way in.
+/// A streaming decoder and verifier for a request's payload.
 ///
 /// ```
 /// # use lightningstor_sigv4::{Body, BodyError, Received};
@@ -97,24 +97,24 @@ enum Framing {
     Chunks(Box<Chunks>),
 }
 
-/// Without what it holds of the payload.
+/// Omits buffered payload data.
 impl fmt::Debug for Body {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Body").finish_non_exhaustive()
     }
 }
 
-/// What is known of a payload at its end.
+/// The digests of a completely received payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Received {
-    /// Its SHA-256, where that was signed, so that nobody has to compute it again.
+    /// The payload's SHA-256, if it was signed. Saves the caller from computing it again.
     pub sha256: Option<Digest>,
-    /// What the trailers say that its checksums are. Whoever reads the data compares them.
+    /// The checksums declared in the trailers. The caller must compare them with the data.
     pub checksums: Vec<Checksum>,
 }
 
 impl Body {
-    /// `chain` is there if the chunks are signed.
+    /// `chain` is `Some` if the chunks are signed.
     pub(crate) fn new(payload: &Payload, chain: Option<Chain>) -> Self {
         Self(match payload {
             Payload::Unsigned => Framing::Plain,
@@ -125,10 +125,11 @@ impl Body {
         })
     }
 
-    /// The next piece of the payload in what arrived; `input` is moved behind what was read. `None` when all of it was.
+    /// Returns the next piece of payload data and advances `input` past the consumed bytes. Returns `None`
+    /// when `input` is exhausted.
     ///
     /// # Errors
-    /// When this cannot be the announced payload any more. Nothing more is read then.
+    /// If the framing, the length or a chunk's signature is invalid. No more data is returned after an error.
     pub fn decode<'body, 'input: 'body>(
         &'body mut self,
         input: &mut &'input [u8],
@@ -145,17 +146,17 @@ impl Body {
         Ok(Some(data).filter(|data| !data.is_empty()))
     }
 
-    /// To be called when the request's body has ended.
+    /// Completes verification. Call it at the end of the request body.
     ///
     /// # Errors
-    /// When it was not the announced payload.
+    /// If the payload is incomplete, or its hash or trailers do not match the request.
     pub fn finish(self) -> Result<Received, BodyError> {
         match self.0 {
             Framing::Plain => Ok(Received { sha256: None, checksums: Vec::new() }),
             Framing::Chunks(chunks) => Ok(Received { sha256: None, checksums: chunks.finish()? }),
             Framing::Hashed(hashed) => {
                 let (context, signed) = *hashed;
-                let found = Digest::copied(context.finish().as_ref());
+                let found = Digest::from_slice(context.finish().as_ref());
                 if found != signed {
                     return Err(BodyError::Hash { found, signed });
                 }

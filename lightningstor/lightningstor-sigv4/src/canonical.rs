@@ -1,5 +1,5 @@
-//! The one text that a request comes down to, whoever encoded it ("Create a canonical request" in AWS's guide, with the
-//! exceptions that it makes for S3).
+//! Builds the canonical request, which is independent of how the client encoded the request. See "Create a
+//! canonical request" in the AWS guide, including its exceptions for S3.
 
 use crate::{
     AuthError, Request,
@@ -8,7 +8,7 @@ use crate::{
     uri::{self, Part},
 };
 
-/// The canonical request. `payload` is what `x-amz-content-sha256` says.
+/// Returns the canonical request. `payload` is the value of `x-amz-content-sha256`.
 pub(crate) fn request(
     request: &Request<'_>,
     query: &Query,
@@ -24,13 +24,13 @@ pub(crate) fn request(
     }
     for name in signed.names() {
         text.extend_from_slice(name.as_bytes());
-        let mut before = b':';
+        let mut separator = b':';
         for value in request.values(name) {
-            text.push(before);
+            text.push(separator);
             put_value(&mut text, value);
-            before = b',';
+            separator = b',';
         }
-        if before == b':' {
+        if separator == b':' {
             return Err(AuthError::Missing { name: name.to_owned() });
         }
         text.push(b'\n');
@@ -41,13 +41,13 @@ pub(crate) fn request(
     Ok(text)
 }
 
-/// Spaces at the ends go, and several in a row are one. Tabs stay, as S3 has it.
+/// Appends a header value with spaces trimmed and runs of spaces collapsed. Tabs are preserved, as in S3.
 fn put_value(text: &mut Vec<u8>, value: &[u8]) {
-    let words = value.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
-    for (index, word) in words.enumerate() {
+    let tokens = value.split(|byte| *byte == b' ').filter(|token| !token.is_empty());
+    for (index, token) in tokens.enumerate() {
         if index > 0 {
             text.push(b' ');
         }
-        text.extend_from_slice(word);
+        text.extend_from_slice(token);
     }
 }

@@ -1,12 +1,12 @@
-//! The checksums that S3 knows, and their values as headers and trailers carry them.
+//! S3's checksum algorithms, and their encoding in headers and trailers.
 
 use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
-/// A function that S3 checks objects with.
+/// An S3 checksum algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "each is the name of a function")]
+#[expect(missing_docs, reason = "the variants are algorithm names")]
 pub enum Algorithm {
     Crc32,
     Crc32c,
@@ -34,24 +34,24 @@ const ALL: [Algorithm; 10] = [
 ];
 
 impl Algorithm {
-    /// The function whose value is in the header or trailer of this name.
+    /// The algorithm for a header or trailer name, ignoring case.
     pub fn of_header(name: &str) -> Option<Self> {
         ALL.into_iter().find(|algorithm| algorithm.header().eq_ignore_ascii_case(name))
     }
 
-    /// `x-amz-checksum-crc32`
+    /// The header name, such as `x-amz-checksum-crc32`.
     pub fn header(self) -> &'static str {
-        self.shape().0
+        self.header_and_len().0
     }
 
-    /// Reads a value: Base64 of as many bytes as the function has.
+    /// Parses a Base64 checksum. Returns `None` if it is malformed or has the wrong length.
     pub fn parse(self, value: &str) -> Option<Checksum> {
-        let value = STANDARD.decode(value).ok().filter(|value| value.len() == self.shape().1)?;
+        let value = STANDARD.decode(value).ok().filter(|value| value.len() == self.header_and_len().1)?;
         Some(Checksum { algorithm: self, value })
     }
 
-    /// The header and the bytes of a value.
-    fn shape(self) -> (&'static str, usize) {
+    /// The header name and the checksum's length in bytes.
+    fn header_and_len(self) -> (&'static str, usize) {
         match self {
             Self::Crc32 => ("x-amz-checksum-crc32", 4),
             Self::Crc32c => ("x-amz-checksum-crc32c", 4),
@@ -67,12 +67,12 @@ impl Algorithm {
     }
 }
 
-/// What a payload's checksum should be.
+/// A payload's expected checksum.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Checksum {
-    /// How it is computed.
+    /// The checksum algorithm.
     pub algorithm: Algorithm,
-    /// As many bytes as the algorithm has, the most significant first.
+    /// The checksum, in big-endian byte order.
     pub value: Vec<u8>,
 }
 

@@ -12,22 +12,22 @@ use crate::{
 #[cfg(test)]
 mod suite;
 
-/// The one algorithm that is taken.
+/// The only supported signature algorithm.
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// Where the signature of a request stands.
+/// The location of a request's signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AuthType {
     /// In the `Authorization` header.
     Header,
-    /// In the query: a presigned link.
+    /// In the query of a presigned URL.
     Link,
-    /// In the fields of a form, beside a policy.
+    /// In the fields of a POST form, along with a policy.
     Form,
 }
 
 impl AuthType {
-    /// As policies know it by `s3:authType`.
+    /// The value of the `s3:authType` policy condition key.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Header => "REST-HEADER",
@@ -47,8 +47,8 @@ impl fmt::Display for AuthType {
     }
 }
 
-/// What a request says about its signature, wherever it says so.
-pub(crate) struct Stated<'a> {
+/// A request's signature parameters, from either the header or the query.
+pub(crate) struct SignatureParams<'a> {
     pub(crate) auth_type: AuthType,
     pub(crate) access_key: String,
     pub(crate) scope: Scope,
@@ -58,7 +58,7 @@ pub(crate) struct Stated<'a> {
     pub(crate) session_token: Option<String>,
 }
 
-/// A signature that was read but not yet checked: nothing here is true before [`Claim::verify`] has said so.
+/// A parsed but unverified signature. Do not trust its contents until [`Claim::verify`] succeeds.
 pub struct Claim {
     auth_type: AuthType,
     access_key: String,
@@ -71,16 +71,17 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// `declared` is what was signed in place of the payload.
+    /// `declared` is the payload hash or placeholder in the canonical request.
     pub(crate) fn new(
         request: &Request<'_>,
         query: &Query,
-        stated: Stated<'_>,
+        params: SignatureParams<'_>,
         declared: &str,
         payload: Payload,
     ) -> Result<Self, AuthError> {
-        let canonical_request = canonical::request(request, query, stated.signed_headers, declared)?;
-        let Stated { auth_type, access_key, scope, signed_at, signature, session_token, .. } = stated;
+        let canonical_request = canonical::request(request, query, params.signed_headers, declared)?;
+        let SignatureParams { auth_type, access_key, scope, signed_at, signature, session_token, .. } =
+            params;
         Ok(Self {
             auth_type,
             access_key,
@@ -93,23 +94,23 @@ impl Claim {
         })
     }
 
-    /// Whose key is asked for.
+    /// The ID of the access key that the request claims to be signed with.
     pub fn access_key(&self) -> &str {
         &self.access_key
     }
 
-    /// What the key must have been derived for.
+    /// The scope for deriving the signing key.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }
 
-    /// The token of temporary credentials, which is signed with the rest. Who does not know it for one of this access key's
-    /// refuses the request (`InvalidToken`).
+    /// The session token of temporary credentials, which the signature covers. If it does not belong to the
+    /// access key, the caller must reject the request with `InvalidToken`.
     pub fn session_token(&self) -> Option<&str> {
         self.session_token.as_deref()
     }
 
-    /// When, by the client's clock.
+    /// The signing time, by the client's clock.
     pub fn signed_at(&self) -> OffsetDateTime {
         self.signed_at
     }
@@ -124,18 +125,18 @@ impl Claim {
         &self.payload
     }
 
-    /// Checks the signature, and gives what reads the payload.
+    /// Verifies the signature and returns the payload decoder.
     ///
     /// # Errors
-    /// [`AuthError::Signature`].
+    /// [`AuthError::Signature`] if the signature does not match.
     pub fn verify(&self, key: &SigningKey) -> Result<Body, AuthError> {
         let text = self.string_to_sign();
-        if !key.signed(&text, &self.signature) {
+        if !key.verify(&text, &self.signature) {
             let canonical_request = String::from_utf8_lossy(&self.canonical_request).into_owned();
             return Err(AuthError::Signature(Box::new(Mismatch { string_to_sign: text, canonical_request })));
         }
-        let chained = matches!(self.payload, Payload::Chunked { signed: true, .. });
-        let chain = chained.then(|| Chain::new(key, self.signed_at, &self.scope, self.signature));
+        let has_signed_chunks = matches!(self.payload, Payload::Chunked { signed: true, .. });
+        let chain = has_signed_chunks.then(|| Chain::new(key, self.signed_at, &self.scope, self.signature));
         Ok(Body::new(&self.payload, chain))
     }
 
@@ -144,7 +145,7 @@ impl Claim {
     }
 }
 
-/// Without the canonical request, which may hold keys for encryption, and without the token.
+/// Omits the session token and the canonical request, which may contain encryption keys.
 impl fmt::Debug for Claim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = f.debug_struct("Claim");
@@ -152,8 +153,9 @@ impl fmt::Debug for Claim {
     }
 }
 
-/// What is signed of a request.
+/// Builds a request's string to sign.
 pub(crate) fn string_to_sign(signed_at: OffsetDateTime, scope: &Scope, canonical_request: &[u8]) -> String {
-    let (time, scope) = (timestamp::print(signed_at), scope.steps().join("/"));
+    let time = timestamp::print(signed_at);
+    let scope = scope.components().join("/");
     [ALGORITHM, &time, &scope, &Digest::of(canonical_request).to_string()].join("\n")
 }

@@ -1,27 +1,27 @@
-//! The error codes that S3's clients know what was wrong by.
+//! S3 error codes for authentication and payload errors.
 
-/// A code of S3's ("Error responses" in the API reference), of those that signatures lead to.
+/// An S3 error code that signature verification can produce ("Error responses" in the API reference).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
-    /// Nothing is wrong with the form of it, but it is not allowed, or no longer.
+    /// The request is well-formed, but is not allowed or has expired.
     AccessDenied,
-    /// The `Authorization` header cannot be read, or is for another region.
+    /// The `Authorization` header is malformed or names another region.
     AuthorizationHeaderMalformed,
-    /// The `X-Amz-*` parameters of a link cannot be read, or are for another region.
+    /// A presigned URL's `X-Amz-*` parameters are malformed or name another region.
     AuthorizationQueryParametersError,
-    /// The payload is shorter or longer than announced.
+    /// The payload is shorter or longer than declared.
     IncompleteBody,
-    /// A header or a form's field says what it cannot say.
+    /// A header or form field has an invalid value.
     InvalidArgument,
-    /// A chunk is larger than may be.
+    /// A chunk exceeds the size limit.
     InvalidChunkSizeError,
-    /// A form's policy cannot be read.
+    /// A form's policy is malformed.
     InvalidPolicyDocument,
-    /// A way of signing, or a request, that S3 does not have.
+    /// The signing method or the request is not supported by S3.
     InvalidRequest,
-    /// Path or query are not percent-encoded.
+    /// The path or query has invalid percent-encoding.
     InvalidUri,
-    /// What stands behind the last chunk is not what `x-amz-trailer` announced.
+    /// The trailers do not match `x-amz-trailer`.
     MalformedTrailerError,
     /// A form's fields are too large.
     MaxPostPreDataLengthExceeded,
@@ -29,24 +29,24 @@ pub enum Code {
     MissingContentLength,
     /// The client's clock is wrong.
     RequestTimeTooSkewed,
-    /// The signature is of something else, or of another key.
+    /// The signature was computed over different data or with a different key.
     SignatureDoesNotMatch,
     /// The payload is not the one whose SHA-256 was signed.
     XAmzContentSha256Mismatch,
 }
 
 impl Code {
-    /// As it stands in the answer's XML.
+    /// The code as it appears in the XML error response.
     pub fn as_str(self) -> &'static str {
-        self.answer().0
+        self.name_and_status().0
     }
 
-    /// The HTTP status that S3 answers with.
+    /// The HTTP status for this code.
     pub fn status(self) -> u16 {
-        self.answer().1
+        self.name_and_status().1
     }
 
-    fn answer(self) -> (&'static str, u16) {
+    fn name_and_status(self) -> (&'static str, u16) {
         match self {
             Code::AccessDenied => ("AccessDenied", 403),
             Code::AuthorizationHeaderMalformed => ("AuthorizationHeaderMalformed", 400),

@@ -1,30 +1,30 @@
-//! SHA-256 and signatures as requests carry them: 64 hexadecimal digits in lower case.
+//! SHA-256 hashes and signatures, and their wire format of 64 lowercase hexadecimal digits.
 
 use std::fmt;
 
 use ring::digest;
 
-/// 32 bytes: a SHA-256, or the HMAC-SHA-256 that is a signature.
+/// A SHA-256 hash or an HMAC-SHA-256 signature.
 ///
-/// `==` is for hashes, which are no secret; signatures are compared by [`SigningKey`](crate::SigningKey), in constant
-/// time.
+/// Use `==` only for hashes, which are not secret. [`SigningKey`](crate::SigningKey) compares signatures in
+/// constant time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 32]);
 
 impl Digest {
     /// The SHA-256 of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
-        Self::copied(digest::digest(&digest::SHA256, bytes).as_ref())
+        Self::from_slice(digest::digest(&digest::SHA256, bytes).as_ref())
     }
 
-    /// `bytes` are the 32 of a hash function.
-    pub(crate) fn copied(bytes: &[u8]) -> Self {
+    /// `bytes` must be a 32-byte hash output.
+    pub(crate) fn from_slice(bytes: &[u8]) -> Self {
         let mut copy = [0; 32];
         copy.iter_mut().zip(bytes).for_each(|(to, from)| *to = *from);
         Self(copy)
     }
 
-    /// Upper case is refused: clients never send it, and one value has one text.
+    /// Rejects uppercase digits, so that each value has one representation. Clients never send them.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let digit = |digit: u8| match digit {
             b'0'..=b'9' => Some(digit - b'0'),
@@ -55,7 +55,7 @@ impl fmt::Debug for Digest {
     }
 }
 
-/// Bytes as hexadecimal digits in lower case.
+/// Encodes bytes as lowercase hexadecimal.
 pub fn hex(bytes: &[u8]) -> String {
     const DIGITS: [char; 16] =
         ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'];
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hash_reads_back_from_its_text_and_from_nothing_else() {
+    fn parse_accepts_only_64_lowercase_hex_digits() {
         let text = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
         assert_eq!(Digest::of(b"").to_string(), text);
         assert_eq!(Digest::parse(text), Some(Digest::of(b"")));

@@ -6,193 +6,197 @@ use time::OffsetDateTime;
 
 use crate::{AuthType, Code, PolicyError, timestamp};
 
-/// Why nobody can be said to have signed a request.
+/// The reason why a request could not be authenticated.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthError {
-    /// Two signatures could name two people, and each way leaves something else uncovered.
+    /// The request uses more than one signing method. The signatures could name different users, and they
+    /// cover different parts of the request.
     #[error(
         "signed in more than one way; keep the Authorization header, the parameters of the link, or the form's fields"
     )]
     TwoWays,
-    /// Signature Version 2, 4A, or none of AWS's.
+    /// An unsupported algorithm: Signature Version 2, Version 4A, or an unknown one.
     #[error("{found:?} is not supported; sign with AWS4-HMAC-SHA256")]
     Algorithm {
-        /// What the request names.
+        /// The algorithm in the request.
         found: String,
     },
-    /// What should say who signed cannot be read, or is for another place or day.
+    /// The signature parameters are malformed, or are for another region, service or date.
     #[error("{auth} is malformed: {fault}")]
     Malformed {
-        /// Where the signature stands.
+        /// The location of the signature.
         auth: AuthType,
-        /// What is wrong with it.
+        /// The specific problem.
         fault: Fault,
     },
-    /// Neither `x-amz-date` nor `Date` says when the request was signed.
+    /// The request has no valid `x-amz-date` or `Date` header.
     #[error("no valid x-amz-date or Date header")]
     NoDate,
-    /// The client's clock, or a request that was sent again.
+    /// The client's clock is wrong, or an old request was replayed.
     #[error("signed at {}, but the server time is {}; the maximum skew is 15 minutes", timestamp::print(*signed_at), timestamp::print(*now))]
     Skewed {
-        /// As the request says.
+        /// The signing time in the request.
         signed_at: OffsetDateTime,
-        /// As the server says.
+        /// The server's time.
         now: OffsetDateTime,
     },
-    /// A link or a form beyond its life.
+    /// A presigned URL or signed form has expired.
     #[error("expired at {}; ask for a new one", timestamp::print(*at))]
     Expired {
-        /// The last moment of its life.
+        /// The expiry time.
         at: OffsetDateTime,
     },
-    /// A link or a form from the future.
+    /// A presigned URL or signed form is dated in the future.
     #[error("not valid before {}", timestamp::print(*at))]
     NotYet {
-        /// When it was signed.
+        /// The signing time.
         at: OffsetDateTime,
     },
-    /// Headers that change what the request means, added by whoever liked to.
+    /// Headers that affect the request's meaning are unsigned, so a third party could have added them.
     #[error("headers that are not signed: {}; sign them or leave them out", names.join(", "))]
     Unsigned {
-        /// In lower case.
+        /// The header names, in lowercase.
         names: Vec<String>,
     },
-    /// A header that was signed and then lost.
+    /// A signed header is missing from the request.
     #[error("{name} is signed, but did not arrive")]
     Missing {
-        /// As `SignedHeaders` names it.
+        /// The name as listed in `SignedHeaders`.
         name: String,
     },
-    /// A header whose values would mean something else one by one than joined, as they are signed.
+    /// A single-valued header is repeated or is not UTF-8. Repeated lines are signed as one joined value, but
+    /// could be interpreted separately.
     #[error("the header {name} must appear once, and be text")]
     NotOne {
-        /// In lower case.
+        /// The header name, in lowercase.
         name: String,
     },
-    /// Path or query hold a `%` that is no escape.
+    /// The path or query contains an invalid percent escape.
     #[error("{found:?} is not percent-encoded")]
     Uri {
         /// The path, or the name or value of a parameter.
         found: String,
     },
-    /// Nothing valid says how the payload is protected.
+    /// `x-amz-content-sha256` is missing or invalid.
     #[error(
         "x-amz-content-sha256 is {found:?}; it must be a SHA-256, UNSIGNED-PAYLOAD or one of S3's STREAMING- words"
     )]
     ContentSha256 {
-        /// Empty if the header is missing.
+        /// The header's value, or empty if it is missing.
         found: String,
     },
-    /// How long the payload is without its chunks.
+    /// A chunked payload has no valid `x-amz-decoded-content-length`.
     #[error("x-amz-decoded-content-length must say how many bytes the chunks hold")]
     DecodedLength,
-    /// Trailers that were announced without a payload that has any, or the other way round, or that are no checksums.
+    /// `x-amz-trailer` does not fit the payload mode, or is not a list of distinct checksum names.
     #[error("x-amz-trailer is {found:?}; it must list only the payload's trailing checksums")]
     Trailer {
-        /// Empty if the header is missing.
+        /// The header's value, or empty if it is missing.
         found: String,
     },
-    /// A form with headers' means.
+    /// A form was posted to a URL with a query.
     #[error("a form is posted to its bucket without a query")]
     FormQuery,
-    /// A form's fields hold more than [`FORM_BYTES_MAX`](crate::FORM_BYTES_MAX).
+    /// A form's fields exceed [`FORM_BYTES_MAX`](crate::FORM_BYTES_MAX).
     #[error("the fields before the file hold {found} bytes; at most {} are allowed", crate::FORM_BYTES_MAX)]
     FormSize {
-        /// Bytes of names and values.
+        /// The total size of the names and values, in bytes.
         found: usize,
     },
-    /// The key did not sign this.
+    /// The signature does not match.
     #[error(
         "the signature does not match; check the secret key, then compare what you signed with what arrived"
     )]
     Signature(Box<Mismatch>),
-    /// The form is not what its policy allows.
+    /// The form's policy is invalid or expired, or the form violates it.
     #[error(transparent)]
     Policy(#[from] PolicyError),
 }
 
-/// What is wrong with the part of a request that says who signed it.
+/// A problem with a request's signature parameters.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// A part that must be there.
+    /// A required parameter is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A part that would have two meanings.
+    /// A parameter appears more than once.
     #[error("{0} appears more than once")]
     Repeated(&'static str),
-    /// Something between the parts of the header.
+    /// The `Authorization` header has an unknown component.
     #[error("{found:?} is none of Credential, SignedHeaders and Signature")]
     Part {
-        /// What stands there.
+        /// The unknown component.
         found: String,
     },
-    /// Not the five parts of a credential.
+    /// The credential does not consist of five valid components.
     #[error(
         "the credential is {found:?}; it must be <access key>/<YYYYMMDD>/<region>/<service>/aws4_request"
     )]
     Credential {
-        /// What stands there.
+        /// The invalid credential.
         found: String,
     },
-    /// A key of another day.
+    /// The credential's date is not the signing date.
     #[error("the credential date {found:?} does not match the request date {expected:?}")]
     Date {
-        /// In the credential.
+        /// The date in the credential.
         found: String,
         /// The day on which the request was signed.
         expected: String,
     },
-    /// Another region: clients find the right one in the answer.
+    /// The credential names another region. Clients read the correct one from the response.
     #[error("the region {found:?} is wrong; expecting {expected:?}")]
     Region {
-        /// In the credential.
+        /// The region in the credential.
         found: String,
-        /// The one that is served here.
+        /// This endpoint's region.
         expected: String,
     },
-    /// Another service of AWS.
+    /// The credential names another AWS service.
     #[error("the service {found:?} is wrong; expecting {expected:?}")]
     Service {
-        /// In the credential.
+        /// The service in the credential.
         found: String,
-        /// The one that is served here.
+        /// This endpoint's service.
         expected: String,
     },
-    /// A list that is not in its only form.
+    /// The list of signed headers is not in canonical form.
     #[error(
         "the signed headers are {found:?}; name each once, in lower case, sorted, with semicolons between"
     )]
     SignedHeaders {
-        /// What stands there.
+        /// The invalid list.
         found: String,
     },
-    /// No HMAC-SHA-256.
+    /// The signature is not a hex-encoded HMAC-SHA-256.
     #[error("the signature must be 64 hexadecimal digits in lower case")]
     Signature,
-    /// No time, or none of the only form.
+    /// The timestamp is invalid or in the wrong format.
     #[error("{found:?} is not a valid time; write it as 20130524T000000Z")]
     Time {
-        /// What stands there.
+        /// The invalid timestamp.
         found: String,
     },
-    /// A link that would live for ever, or not at all.
+    /// `X-Amz-Expires` is not a number of seconds in the allowed range.
     #[error("X-Amz-Expires is {found:?}; expected 1 to 604800 seconds")]
     Expires {
-        /// What stands there.
+        /// The invalid value.
         found: String,
     },
 }
 
-/// What was checked, for the answer: S3 sends it back, so that people can compare it with what their client signed.
+/// The inputs of a failed signature check. S3 returns them so that users can compare them with what their
+/// client signed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Mismatch {
-    /// What the signature should have been of.
+    /// The string to sign that the server computed.
     pub string_to_sign: String,
-    /// What the request came down to; empty for forms and chunks, which have none.
+    /// The canonical request that the server computed. Empty for forms and chunks.
     pub canonical_request: String,
 }
 
-/// The canonical request holds the client's own headers, keys for encryption among them: they are for its eyes, not for logs.
+/// Omits the canonical request. Its headers may include encryption keys, which can be returned to the client
+/// but must not be logged.
 impl fmt::Debug for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Mismatch").field("string_to_sign", &self.string_to_sign).finish_non_exhaustive()
@@ -200,7 +204,7 @@ impl fmt::Debug for Mismatch {
 }
 
 impl AuthError {
-    /// S3's code for it.
+    /// The S3 error code.
     pub fn code(&self) -> Code {
         match self {
             Self::Malformed { auth: AuthType::Header, .. } => Code::AuthorizationHeaderMalformed,

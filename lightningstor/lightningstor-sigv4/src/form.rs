@@ -1,5 +1,5 @@
-//! Uploads from HTML forms, which are signed by a policy that says what the form may hold ("Browser-based uploads using
-//! POST" in the S3 API reference).
+//! Authenticates HTML form uploads. The signature covers a policy that restricts the form's contents
+//! ("Browser-based uploads using POST" in the S3 API reference).
 
 use std::{fmt, ops::RangeInclusive};
 
@@ -7,7 +7,7 @@ use time::OffsetDateTime;
 
 use crate::{
     AuthError, AuthType, Digest, Endpoint, Fault, Mismatch, Request, Scope, SigningKey,
-    authenticate::{LIFE_MAX, within},
+    authenticate::{LIFETIME_MAX, check_validity_period},
     claim::ALGORITHM,
     policy,
     scope::parse_credential,
@@ -15,31 +15,33 @@ use crate::{
     timestamp,
 };
 
-/// Bytes of all fields before the file, names and values. Whoever reads the form stops there as well.
+/// The maximum total size of the field names and values before the file. The form parser should stop at this
+/// limit too.
 pub const FORM_BYTES_MAX: usize = 20 * 1024;
 
-/// What signs a form, beside its policy.
-const SIGNING: [&str; 4] = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
+/// A form's signature fields, other than the policy.
+const SIGNATURE_FIELDS: [&str; 4] = ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 
-/// What signs a form in Signature Version 2.
-const SIGNING_V2: [&str; 2] = ["awsaccesskeyid", "signature"];
+/// The signature fields of Signature Version 2.
+const SIGNATURE_FIELDS_V2: [&str; 2] = ["awsaccesskeyid", "signature"];
 
-/// A form as it arrived.
+/// A received POST form.
 #[derive(Clone, Copy)]
 pub struct Form<'a> {
     /// The bucket that the request is for.
     pub bucket: &'a str,
-    /// Names and values of the fields before the file, with `${filename}` replaced; what stands behind the file is none.
+    /// The names and values of the fields before the file, with `${filename}` substituted. Fields after the
+    /// file are not included.
     pub fields: &'a [(&'a str, &'a str)],
 }
 
 impl<'a> Form<'a> {
-    /// All values of a field, whose name may be in any case.
+    /// All values of a field. The name is case-insensitive.
     pub(crate) fn values(self, name: &str) -> impl Iterator<Item = &'a str> {
         self.fields.iter().filter(move |(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, value)| *value)
     }
 
-    fn only(self, name: &'static str) -> Result<&'a str, Fault> {
+    fn single_value(self, name: &'static str) -> Result<&'a str, Fault> {
         let mut values = self.values(name);
         let value = values.next().ok_or(Fault::Missing(name))?;
         if values.next().is_some() { Err(Fault::Repeated(name)) } else { Ok(value) }
@@ -50,14 +52,14 @@ impl<'a> Form<'a> {
     }
 }
 
-/// Without the values, among which may be keys for encryption.
+/// Omits the field values, which may include encryption keys.
 impl fmt::Debug for Form<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Form").field("bucket", &self.bucket).finish_non_exhaustive()
     }
 }
 
-/// A form whose signature was read but not yet checked.
+/// A form's parsed but unverified signature.
 #[derive(Debug)]
 pub struct FormClaim<'a> {
     form: Form<'a>,
@@ -70,12 +72,14 @@ pub struct FormClaim<'a> {
     signature: Digest,
 }
 
-/// Reads who signed a form; `None` if nobody did, so that only a bucket's policy can let it in.
+/// Parses a form's credentials. Returns `None` if the form is unsigned, in which case only the bucket's own
+/// permissions can grant access.
 ///
-/// The fields are all that counts: no header and no query may add to them.
+/// The fields alone define the upload. Headers and query parameters may not add to them.
 ///
 /// # Errors
-/// All of [`AuthError`] that are about forms, but for those of policies and signatures.
+/// If the fields are too large, the credentials are malformed or expired, or the request has a query, an
+/// `Authorization` header or a header that would need signing.
 pub fn authenticate_form<'a>(
     request: &Request<'_>,
     form: Form<'a>,
@@ -89,67 +93,67 @@ pub fn authenticate_form<'a>(
     if request.values("authorization").next().is_some() {
         return Err(AuthError::TwoWays);
     }
-    // With a query, POST is other operations.
+    // A POST with a query is a different operation.
     if !request.query.is_empty() {
         return Err(AuthError::FormQuery);
     }
-    if form.has_any(&SIGNING_V2) {
+    if form.has_any(&SIGNATURE_FIELDS_V2) {
         return Err(AuthError::Algorithm { found: "AWSAccessKeyId".to_owned() });
     }
-    if !form.has_any(&SIGNING) {
+    if !form.has_any(&SIGNATURE_FIELDS) {
         return Ok(None);
     }
-    // The policy names the bucket, which is what a host is signed for.
-    SignedHeaders::new("host").cover(request)?;
+    // Treat `Host` as signed: signing it serves to fix the bucket, and the policy already does that.
+    SignedHeaders::new("host").check_coverage(request)?;
     let malformed = |fault| AuthError::Malformed { auth: AuthType::Form, fault };
-    let algorithm = form.only("x-amz-algorithm").map_err(malformed)?;
+    let algorithm = form.single_value("x-amz-algorithm").map_err(malformed)?;
     if algorithm != ALGORITHM {
         return Err(AuthError::Algorithm { found: algorithm.to_owned() });
     }
-    let claim = read(form, endpoint, now).map_err(malformed)?;
-    within(claim.signed_at, LIFE_MAX, now)?;
+    let claim = parse_claim(form, endpoint, now).map_err(malformed)?;
+    check_validity_period(claim.signed_at, LIFETIME_MAX, now)?;
     Ok(Some(claim))
 }
 
-fn read<'a>(form: Form<'a>, endpoint: &Endpoint, now: OffsetDateTime) -> Result<FormClaim<'a>, Fault> {
-    let date = form.only("x-amz-date")?;
+fn parse_claim<'a>(form: Form<'a>, endpoint: &Endpoint, now: OffsetDateTime) -> Result<FormClaim<'a>, Fault> {
+    let date = form.single_value("x-amz-date")?;
     let signed_at = timestamp::parse(date).ok_or_else(|| Fault::Time { found: date.to_owned() })?;
-    let (access_key, scope) = parse_credential(form.only("x-amz-credential")?, endpoint, signed_at)?;
-    let signature = Digest::parse(form.only("x-amz-signature")?).ok_or(Fault::Signature)?;
+    let (access_key, scope) = parse_credential(form.single_value("x-amz-credential")?, endpoint, signed_at)?;
+    let signature = Digest::parse(form.single_value("x-amz-signature")?).ok_or(Fault::Signature)?;
     let token = "x-amz-security-token";
-    let session_token = if form.has_any(&[token]) { Some(form.only(token)?) } else { None };
-    let policy = form.only("policy")?;
+    let session_token = if form.has_any(&[token]) { Some(form.single_value(token)?) } else { None };
+    let policy = form.single_value("policy")?;
     Ok(FormClaim { form, access_key, scope, session_token, signed_at, now, policy, signature })
 }
 
 impl FormClaim<'_> {
-    /// Whose key is asked for.
+    /// The ID of the access key that the form claims to be signed with.
     pub fn access_key(&self) -> &str {
         &self.access_key
     }
 
-    /// What the key must have been derived for.
+    /// The scope for deriving the signing key.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }
 
-    /// As [`Claim::session_token`](crate::Claim::session_token).
+    /// See [`Claim::session_token`](crate::Claim::session_token).
     pub fn session_token(&self) -> Option<&str> {
         self.session_token
     }
 
-    /// When, by the clock of who signed.
+    /// The signing time, by the signer's clock.
     pub fn signed_at(&self) -> OffsetDateTime {
         self.signed_at
     }
 
-    /// Checks the signature, and then whether the form is what its policy allows. Gives the bytes that the file may have,
-    /// which are known only when it has been read.
+    /// Verifies the signature, then checks the form against its policy. Returns the allowed file size range,
+    /// which the caller must enforce while it reads the file.
     ///
     /// # Errors
-    /// [`AuthError::Signature`] and [`AuthError::Policy`].
+    /// [`AuthError::Signature`] or [`AuthError::Policy`].
     pub fn verify(&self, key: &SigningKey) -> Result<RangeInclusive<u64>, AuthError> {
-        if !key.signed(self.policy, &self.signature) {
+        if !key.verify(self.policy, &self.signature) {
             let mismatch =
                 Mismatch { string_to_sign: self.policy.to_owned(), canonical_request: String::new() };
             return Err(AuthError::Signature(Box::new(mismatch)));

@@ -2,36 +2,36 @@
 
 use crate::{Algorithm, AuthError, Digest, Request};
 
-/// The header that says it. Its value is part of what is signed.
+/// The header that declares the mode. Its value is signed.
 pub(crate) const HEADER: &str = "x-amz-content-sha256";
 
-/// What links and forms are signed with, whose payload nobody knows yet.
+/// The mode for presigned URLs and forms, whose payload is unknown at signing time.
 pub(crate) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 const UNSIGNED_CHUNKS: &str = "STREAMING-UNSIGNED-PAYLOAD-TRAILER";
 const SIGNED_CHUNKS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD";
 const SIGNED_CHUNKS_AND_TRAILERS: &str = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER";
 
-/// How the payload is to be checked.
+/// How a payload is framed and verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// Nothing but the connection protects it.
+    /// The signature does not cover the payload.
     Unsigned,
-    /// Its SHA-256 was signed.
+    /// The signature covers the payload's SHA-256.
     Signed(Digest),
-    /// It comes in chunks, framed as `aws-chunked`.
+    /// The payload is framed as `aws-chunked`.
     Chunked {
-        /// Whether each chunk, and the trailers, have a signature that follows from the one before.
+        /// Whether the chunks and trailers have chained signatures.
         signed: bool,
-        /// Bytes without the frames.
+        /// The decoded length, without framing.
         bytes: u64,
-        /// The checksums that stand behind the last chunk.
+        /// The algorithms of the checksums that follow the last chunk.
         trailers: Vec<Algorithm>,
     },
 }
 
 impl Payload {
-    /// Reads what `x-amz-content-sha256` has declared, and the headers that belong to it.
+    /// Parses the value of `x-amz-content-sha256` and the headers that go with it.
     pub(crate) fn parse(declared: &str, request: &Request<'_>) -> Result<Self, AuthError> {
         let trailers = trailers(request, matches!(declared, UNSIGNED_CHUNKS | SIGNED_CHUNKS_AND_TRAILERS))?;
         let signed = match declared {
@@ -43,20 +43,24 @@ impl Payload {
                 return hash.ok_or_else(|| AuthError::ContentSha256 { found: declared.to_owned() });
             }
         };
-        let length = request.only("x-amz-decoded-content-length")?.unwrap_or_default();
-        let digits = length.bytes().all(|byte| byte.is_ascii_digit());
-        let bytes = length.parse().ok().filter(|_| digits).ok_or(AuthError::DecodedLength)?;
+        let length = request.single_value("x-amz-decoded-content-length")?.unwrap_or_default();
+        let is_digits = length.bytes().all(|byte| byte.is_ascii_digit());
+        let bytes = length.parse().ok().filter(|_| is_digits).ok_or(AuthError::DecodedLength)?;
         Ok(Self::Chunked { signed, bytes, trailers })
     }
 }
 
-/// Only checksums: other names could pass for headers that nobody signed.
-fn trailers(request: &Request<'_>, expected: bool) -> Result<Vec<Algorithm>, AuthError> {
+/// Parses `x-amz-trailer`. Only checksums are allowed, because other trailers could be used to inject
+/// unsigned headers.
+fn trailers(request: &Request<'_>, expects_trailers: bool) -> Result<Vec<Algorithm>, AuthError> {
     let lines: Vec<_> = request.values("x-amz-trailer").map(String::from_utf8_lossy).collect();
     let found = lines.join(",");
     let names = found.split(',').map(str::trim).filter(|name| !name.is_empty());
-    let known: Option<Vec<_>> = names.map(Algorithm::of_header).collect();
-    let distinct = |known: &Vec<_>| known.iter().enumerate().all(|(at, name)| !known[..at].contains(name));
-    let known = known.filter(|known| distinct(known) && known.is_empty() != expected);
-    known.ok_or(AuthError::Trailer { found })
+    let algorithms: Option<Vec<_>> = names.map(Algorithm::of_header).collect();
+    let distinct = |algorithms: &Vec<_>| {
+        algorithms.iter().enumerate().all(|(index, name)| !algorithms[..index].contains(name))
+    };
+    let algorithms =
+        algorithms.filter(|algorithms| distinct(algorithms) && algorithms.is_empty() != expects_trailers);
+    algorithms.ok_or(AuthError::Trailer { found })
 }

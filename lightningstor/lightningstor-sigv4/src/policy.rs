@@ -1,4 +1,4 @@
-//! The policy of a form: what its fields may hold, how large the file may be, and for how long ("POST policy" in the S3 API
+//! POST policies, which restrict a form's fields, file size and validity period ("POST policy" in the S3 API
 //! reference).
 
 use std::ops::RangeInclusive;
@@ -10,55 +10,55 @@ use time::OffsetDateTime;
 
 use crate::{Code, Form, timestamp};
 
-/// Fields that no condition has to name, beside those that begin with `x-ignore-`.
+/// Fields that need no condition, in addition to those that start with `x-ignore-`.
 const UNCONDITIONAL: [&str; 3] = ["x-amz-signature", "policy", "file"];
 
-/// Why a form is not what its policy allows.
+/// An invalid policy, or a form that violates its policy.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
-    /// The field holds something else.
+    /// The `policy` field is not Base64-encoded UTF-8.
     #[error("the policy is not Base64 of UTF-8")]
     Encoding,
-    /// It holds something else than `expiration` and `conditions`.
+    /// The policy is not a JSON object with exactly `expiration` and `conditions`.
     #[error("the policy is not a valid JSON policy document")]
     Document(#[source] serde_json::Error),
-    /// A time that S3 does not read.
+    /// The expiration is not in a format that S3 accepts.
     #[error("the policy's expiration is {found:?}; write it as 2015-12-30T12:00:00Z")]
     Expiration {
-        /// What stands there.
+        /// The invalid value.
         found: String,
     },
-    /// No condition that there is.
+    /// A condition is malformed or has an unknown operator.
     #[error(
         "{found} is no condition; write {{\"field\": \"value\"}}, [\"eq\", \"$field\", \"value\"], \
          [\"starts-with\", \"$field\", \"value\"] or [\"content-length-range\", min, max]"
     )]
     Condition {
-        /// As JSON.
+        /// The condition, as JSON.
         found: String,
     },
-    /// Too late.
+    /// The policy has expired.
     #[error("the policy expired at {}", timestamp::print(*at))]
     Expired {
-        /// The last moment of its life.
+        /// The expiry time.
         at: OffsetDateTime,
     },
-    /// A field holds something else, or is missing.
+    /// A field violates a condition or is missing.
     #[error("the form does not meet the condition {condition}")]
     Failed {
-        /// As JSON.
+        /// The violated condition, as JSON.
         condition: String,
     },
-    /// A field that who signed did not think of.
+    /// The form has a field that no condition covers.
     #[error("no condition of the policy names {field}")]
     Extra {
-        /// As it arrived.
+        /// The field's name.
         field: String,
     },
 }
 
 impl PolicyError {
-    /// S3's code for it.
+    /// The S3 error code.
     pub fn code(&self) -> Code {
         match self {
             Self::Expired { .. } | Self::Failed { .. } | Self::Extra { .. } => Code::AccessDenied,
@@ -74,28 +74,28 @@ struct Document {
     conditions: Vec<Value>,
 }
 
-/// What a field must hold. Its name has the `$` that policies write before it.
+/// A policy condition. Field names include the leading `$`.
 enum Condition {
     Equals { field: String, value: String },
     StartsWith { field: String, value: String },
     Length(RangeInclusive<u64>),
 }
 
-/// Checks a form against the policy that was signed with it. Gives the bytes that the file may have.
+/// Checks a form against its signed policy. Returns the allowed file size range.
 pub(crate) fn check(
     policy: &str,
     form: Form<'_>,
     now: OffsetDateTime,
 ) -> Result<RangeInclusive<u64>, PolicyError> {
     let text = STANDARD.decode(policy).ok().and_then(|text| String::from_utf8(text).ok());
-    let text = json(&text.ok_or(PolicyError::Encoding)?);
+    let text = to_standard_json(&text.ok_or(PolicyError::Encoding)?);
     let document: Document = serde_json::from_str(&text).map_err(PolicyError::Document)?;
     let expiration = timestamp::parse_expiration(&document.expiration);
     let at = expiration.ok_or(PolicyError::Expiration { found: document.expiration })?;
     if now >= at {
         return Err(PolicyError::Expired { at });
     }
-    let mut named = Vec::new();
+    let mut covered_fields = Vec::new();
     let mut length = 0..=u64::MAX;
     for value in &document.conditions {
         let condition =
@@ -107,24 +107,29 @@ pub(crate) fn check(
             Condition::Length(range) => {
                 length = *length.start().max(range.start())..=*length.end().min(range.end())
             }
-            Condition::Equals { field, .. } | Condition::StartsWith { field, .. } => named.push(field),
+            Condition::Equals { field, .. } | Condition::StartsWith { field, .. } => {
+                covered_fields.push(field)
+            }
         }
     }
-    covered(form, &named)?;
+    check_coverage(form, &covered_fields)?;
     Ok(length)
 }
 
-/// Every field must be named by a condition, and the bucket, without which a policy would be good for all of them.
-fn covered(form: Form<'_>, named: &[String]) -> Result<(), PolicyError> {
-    let free = |name: &str| {
+/// Every field must be covered by a condition. So must the bucket, or the policy would be valid for all
+/// buckets.
+fn check_coverage(form: Form<'_>, covered_fields: &[String]) -> Result<(), PolicyError> {
+    let is_exempt = |name: &str| {
         let ignored = name.get(..9).is_some_and(|start| start.eq_ignore_ascii_case("x-ignore-"));
         ignored || UNCONDITIONAL.iter().any(|other| other.eq_ignore_ascii_case(name))
     };
-    let is_named = |name: &str| {
-        named.iter().any(|field| field.get(1..).is_some_and(|field| field.eq_ignore_ascii_case(name)))
+    let is_covered = |name: &str| {
+        covered_fields
+            .iter()
+            .any(|field| field.get(1..).is_some_and(|field| field.eq_ignore_ascii_case(name)))
     };
     let mut fields = form.fields.iter().map(|(name, _)| *name).chain(["bucket"]);
-    match fields.find(|name| !free(name) && !is_named(name)) {
+    match fields.find(|name| !is_exempt(name) && !is_covered(name)) {
         Some(field) => Err(PolicyError::Extra { field: field.to_owned() }),
         None => Ok(()),
     }
@@ -141,39 +146,44 @@ impl Condition {
         match operator.as_str()?.to_ascii_lowercase().as_str() {
             "eq" => Some(Self::Equals { field: text(first)?, value: text(second)? }),
             "starts-with" => Some(Self::StartsWith { field: text(first)?, value: text(second)? }),
-            "content-length-range" => Some(Self::Length(bytes(first)?..=bytes(second)?)),
+            "content-length-range" => Some(Self::Length(parse_size(first)?..=parse_size(second)?)),
             _ => None,
         }
     }
 
-    /// Each value of a field must be right, and there must be one.
+    /// The field must be present, and all of its values must match.
     fn is_met(&self, form: Form<'_>) -> bool {
         match self {
             Self::Length(_) => true,
-            Self::Equals { field, value } => all(form, field, |found| found == value),
-            // Several types in one value are each looked at.
+            Self::Equals { field, value } => all_values_match(form, field, |found| found == value),
+            // Each type in a comma-separated list must match.
             Self::StartsWith { field, value } if field.eq_ignore_ascii_case("$content-type") => {
-                all(form, field, |found| found.split(',').all(|part| part.trim_start().starts_with(value)))
+                all_values_match(form, field, |found| {
+                    found.split(',').all(|part| part.trim_start().starts_with(value))
+                })
             }
-            Self::StartsWith { field, value } => all(form, field, |found| found.starts_with(value)),
+            Self::StartsWith { field, value } => {
+                all_values_match(form, field, |found| found.starts_with(value))
+            }
         }
     }
 }
 
-fn all(form: Form<'_>, field: &str, is_right: impl Fn(&str) -> bool) -> bool {
+fn all_values_match(form: Form<'_>, field: &str, predicate: impl Fn(&str) -> bool) -> bool {
     let Some(name) = field.strip_prefix('$') else { return false };
     let bucket = Some(form.bucket).filter(|_| name.eq_ignore_ascii_case("bucket"));
     let mut values = bucket.into_iter().chain(form.values(name)).peekable();
-    values.peek().is_some() && values.all(is_right)
+    values.peek().is_some() && values.all(predicate)
 }
 
-/// S3 takes numbers in quotes as well.
-fn bytes(value: &Value) -> Option<u64> {
+/// S3 also accepts quoted numbers.
+fn parse_size(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
-/// Policies may escape a dollar sign and a vertical tab ("Character escaping"), for which JSON has no escapes.
-fn json(policy: &str) -> String {
+/// Policies may escape a dollar sign and a vertical tab ("Character escaping"), for which JSON has no
+/// escapes.
+fn to_standard_json(policy: &str) -> String {
     let mut text = String::with_capacity(policy.len());
     let mut rest = policy.chars();
     while let Some(character) = rest.next() {

@@ -1,21 +1,22 @@
-//! A request as it arrived, before anybody decoded or tidied it.
+//! A raw request, before any decoding or normalization.
 
 use std::fmt;
 
 use crate::AuthError;
 
-/// What an HTTP server was sent.
+/// The parts of an HTTP request that a signature covers.
 ///
-/// Path and query are those of the request line, still encoded. Over HTTP/2 the caller gives `:authority` as `host`.
+/// The path and query come from the request line and are still encoded. For HTTP/2, pass `:authority` as
+/// `host`.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// `GET`
+    /// The method, such as `GET`.
     pub method: &'a str,
-    /// What stands before the `?`.
+    /// The path, without the query.
     pub path: &'a str,
-    /// What stands behind the `?`; empty if there is none.
+    /// The query without the leading `?`, or an empty string.
     pub query: &'a str,
-    /// Names in any case, in the order of their arrival.
+    /// The headers in the order received. Names are case-insensitive.
     pub headers: &'a [(&'a str, &'a [u8])],
 }
 
@@ -27,8 +28,8 @@ impl<'a> Request<'a> {
             .map(|(_, value)| *value)
     }
 
-    /// The value of a header that can have one only.
-    pub(crate) fn only(&self, name: &str) -> Result<Option<&'a str>, AuthError> {
+    /// The value of a header that may appear at most once.
+    pub(crate) fn single_value(&self, name: &str) -> Result<Option<&'a str>, AuthError> {
         let mut values = self.values(name);
         let Some(value) = values.next() else { return Ok(None) };
         let text = std::str::from_utf8(value.trim_ascii()).ok().filter(|_| values.next().is_none());
@@ -36,7 +37,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// Without the headers, which may hold keys for encryption.
+/// Omits the headers, which may contain encryption keys.
 impl fmt::Debug for Request<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request")

@@ -6,18 +6,18 @@ use time::OffsetDateTime;
 
 use crate::{Fault, timestamp};
 
-/// The end of every scope of Signature Version 4.
+/// The last component of every credential scope.
 const TERMINATOR: &str = "aws4_request";
 
-/// Characters of an access key (AWS IAM, `AccessKey`).
+/// The maximum length of an access key ID (AWS IAM, `AccessKey`).
 const ACCESS_KEY_BYTES_MAX: usize = 128;
 
-/// Where requests arrive. Signatures for other regions and services are refused.
+/// The region and service of a server. Signatures for others are rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
-    /// `us-east-1`
+    /// The region, such as `us-east-1`.
     pub region: String,
-    /// `s3`
+    /// The service, such as `s3`.
     pub service: String,
 }
 
@@ -28,14 +28,15 @@ impl Endpoint {
     }
 }
 
-/// What a [`SigningKey`](crate::SigningKey) is derived for. With the access key, it is what a cache of them goes by.
+/// The scope of a [`SigningKey`](crate::SigningKey). Together with the access key ID, it can serve as a cache
+/// key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Scope {
-    /// `20130524`
+    /// The date, such as `20130524`.
     pub date: String,
-    /// `us-east-1`
+    /// The region, such as `us-east-1`.
     pub region: String,
-    /// `s3`
+    /// The service, such as `s3`.
     pub service: String,
 }
 
@@ -45,21 +46,22 @@ impl Scope {
         Self { date: timestamp::print_date(signed_at), region, service }
     }
 
-    /// The four texts that a signing key is derived from, one after the other.
-    pub(crate) fn steps(&self) -> [&str; 4] {
+    /// The four inputs of key derivation, in order.
+    pub(crate) fn components(&self) -> [&str; 4] {
         [&self.date, &self.region, &self.service, TERMINATOR]
     }
 }
 
 impl fmt::Display for Scope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.steps().join("/"))
+        f.write_str(&self.components().join("/"))
     }
 }
 
-/// Reads `<access key>/<date>/<region>/<service>/aws4_request`, which must be of this endpoint and of the day of signing.
+/// Parses `<access key>/<date>/<region>/<service>/aws4_request`, which must match this endpoint and the
+/// signing date.
 ///
-/// Gives the access key and the scope.
+/// Returns the access key ID and the scope.
 pub(crate) fn parse_credential(
     found: &str,
     endpoint: &Endpoint,
@@ -71,8 +73,8 @@ pub(crate) fn parse_credential(
     let [Some(access_key), Some(date), Some(region), Some(service), Some(TERMINATOR), None] = parts else {
         return Err(malformed());
     };
-    let plain = !access_key.is_empty() && access_key.bytes().all(|byte| byte.is_ascii_graphic());
-    if !plain || access_key.len() > ACCESS_KEY_BYTES_MAX {
+    let is_printable = !access_key.is_empty() && access_key.bytes().all(|byte| byte.is_ascii_graphic());
+    if !is_printable || access_key.len() > ACCESS_KEY_BYTES_MAX {
         return Err(malformed());
     }
     let scope = Scope::new(endpoint, signed_at);

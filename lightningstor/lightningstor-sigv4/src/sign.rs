@@ -1,4 +1,4 @@
-//! The other side: requests and links that are signed here.
+//! The client side: signs requests and presigns URLs.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 
 use crate::{
     AuthError, AuthType, Endpoint, Fault, Request, Scope, SigningKey,
-    authenticate::LIFE_MAX,
+    authenticate::LIFETIME_MAX,
     canonical,
     claim::{ALGORITHM, string_to_sign},
     payload,
@@ -15,27 +15,28 @@ use crate::{
     timestamp, uri,
 };
 
-/// Who signs, for where, and when.
+/// The credentials, endpoint and time for signing a request.
 #[derive(Clone, Copy)]
 pub struct Signer<'a> {
-    /// The name of the key.
+    /// The access key ID.
     pub access_key: &'a str,
-    /// The key.
+    /// The secret access key.
     pub secret_key: &'a str,
-    /// What temporary credentials have beside them.
+    /// The session token, for temporary credentials.
     pub session_token: Option<&'a str>,
-    /// Where the request goes.
+    /// The region and service that the request is sent to.
     pub endpoint: &'a Endpoint,
-    /// The time that the signature has.
+    /// The signing time.
     pub now: OffsetDateTime,
 }
 
 impl Signer<'_> {
-    /// The headers to add to a request, all of whose own are signed: leave out what changes on its way. `payload` is the
-    /// SHA-256 of the body in hexadecimal, `UNSIGNED-PAYLOAD`, or one of S3's words for chunks.
+    /// Returns the headers to add to a request in order to sign it. All of `request`'s headers are signed, so
+    /// omit any that may change in transit. `payload` is the body's SHA-256 in hexadecimal,
+    /// `UNSIGNED-PAYLOAD`, or a `STREAMING-*` value.
     ///
     /// # Errors
-    /// [`AuthError::Uri`].
+    /// [`AuthError::Uri`] if the path or query has invalid percent-encoding.
     pub fn sign_headers(
         &self,
         request: &Request<'_>,
@@ -46,7 +47,7 @@ impl Signer<'_> {
         added.extend(self.session_token.map(|token| ("x-amz-security-token", token.to_owned())));
         let mut headers = request.headers.to_vec();
         headers.extend(added.iter().map(|(name, value)| (*name, value.as_bytes())));
-        let names = names(&headers);
+        let names = signed_header_list(&headers);
         let query = Query::parse(request.query)?;
         let signature =
             self.signature(&Request { headers: &headers, ..*request }, &query, &names, payload)?;
@@ -57,31 +58,34 @@ impl Signer<'_> {
         Ok(added)
     }
 
-    /// The query of a link to what `request` asks for, which anybody can follow for `life_s` seconds, at most seven days,
-    /// with `request`'s headers and without others that matter.
+    /// Returns the query of a presigned URL for `request`, valid for `lifetime_s` seconds. The URL must be
+    /// used with `request`'s headers, and without additional headers that would need signing.
     ///
     /// # Errors
-    /// [`AuthError::Uri`], and [`AuthError::Malformed`] for another life.
-    pub fn sign_query(&self, request: &Request<'_>, life_s: u32) -> Result<String, AuthError> {
-        if life_s == 0 || i64::from(life_s) > LIFE_MAX.whole_seconds() {
-            let fault = Fault::Expires { found: life_s.to_string() };
+    /// [`AuthError::Uri`] for invalid percent-encoding, and [`AuthError::Malformed`] if the lifetime is zero
+    /// or exceeds seven days.
+    pub fn sign_query(&self, request: &Request<'_>, lifetime_s: u32) -> Result<String, AuthError> {
+        if lifetime_s == 0 || i64::from(lifetime_s) > LIFETIME_MAX.whole_seconds() {
+            let fault = Fault::Expires { found: lifetime_s.to_string() };
             return Err(AuthError::Malformed { auth: AuthType::Link, fault });
         }
-        let names = names(request.headers);
+        let names = signed_header_list(request.headers);
         let mut query = request.query.to_owned();
-        let (credential, date, life) = (self.credential(), timestamp::print(self.now), life_s.to_string());
+        let credential = self.credential();
+        let date = timestamp::print(self.now);
+        let lifetime = lifetime_s.to_string();
         let parameters: [(&str, &str); 5] = [
             ("Algorithm", ALGORITHM),
             ("Credential", &credential),
             ("Date", &date),
-            ("Expires", &life),
+            ("Expires", &lifetime),
             ("SignedHeaders", &names),
         ];
         for (name, value) in
             parameters.into_iter().chain(self.session_token.map(|token| ("Security-Token", token)))
         {
-            let and = if query.is_empty() { "" } else { "&" };
-            query.push_str(&format!("{and}X-Amz-{name}={}", uri::encode_value(value)));
+            let separator = if query.is_empty() { "" } else { "&" };
+            query.push_str(&format!("{separator}X-Amz-{name}={}", uri::encode_value(value)));
         }
         let signature = self.signature(request, &Query::parse(&query)?, &names, payload::UNSIGNED)?;
         Ok(format!("{query}&X-Amz-Signature={signature}"))
@@ -109,15 +113,15 @@ impl Signer<'_> {
     }
 }
 
-/// Without the secrets.
+/// Omits the secrets.
 impl fmt::Debug for Signer<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Signer").field("access_key", &self.access_key).finish_non_exhaustive()
     }
 }
 
-/// As `SignedHeaders` lists them.
-fn names(headers: &[(&str, &[u8])]) -> String {
+/// Formats the header names as a `SignedHeaders` list.
+fn signed_header_list(headers: &[(&str, &[u8])]) -> String {
     let mut names: Vec<_> = headers.iter().map(|(name, _)| name.to_ascii_lowercase()).collect();
     names.sort_unstable();
     names.dedup();

@@ -2,15 +2,16 @@
 
 use crate::{AuthError, Fault, Request};
 
-/// Headers that hold lists, so that their lines mean the same one by one as joined.
-const LISTS: [&str; 3] = ["x-amz-object-attributes", "x-amz-optional-object-attributes", "x-amz-trailer"];
+/// List-valued headers, for which repeated lines are equivalent to one comma-separated line.
+const LIST_HEADERS: [&str; 3] =
+    ["x-amz-object-attributes", "x-amz-optional-object-attributes", "x-amz-trailer"];
 
-/// Names in lower case, sorted, with semicolons between: `host;x-amz-date`.
+/// Lowercase header names, sorted and separated by semicolons: `host;x-amz-date`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SignedHeaders<'a>(&'a str);
 
 impl<'a> SignedHeaders<'a> {
-    /// `text` is in this form already.
+    /// `text` must already be in canonical form.
     pub(crate) const fn new(text: &'a str) -> Self {
         Self(text)
     }
@@ -33,36 +34,38 @@ impl<'a> SignedHeaders<'a> {
         self.names().any(|signed| signed.eq_ignore_ascii_case(name))
     }
 
-    /// Checks that everything which arrived and changes what a request means was signed: `x-amz-*`, `Host`, `Content-MD5`.
+    /// Checks that all headers that affect the request's meaning are signed: `x-amz-*`, `Host` and
+    /// `Content-MD5`.
     ///
-    /// A signature joins the lines of one header with commas. Who splits a value at its comma would leave the signature
-    /// valid and give the first half to a reader that looks no further, so what means one thing must be one line.
-    pub(crate) fn cover(self, request: &Request<'_>) -> Result<(), AuthError> {
-        let arrived = || {
-            let names = request.headers.iter().map(|(name, _)| *name).filter(|name| matters(name));
+    /// Signing joins a header's lines with commas. An attacker could split a value at a comma without
+    /// invalidating the signature, and code that reads the first line would see only the first half. A
+    /// single-valued header must therefore have only one line.
+    pub(crate) fn check_coverage(self, request: &Request<'_>) -> Result<(), AuthError> {
+        let required_names = || {
+            let names = request.headers.iter().map(|(name, _)| *name).filter(|name| must_be_signed(name));
             names.chain(["host"])
         };
         let is_split = |name: &&str| !is_list(name) && request.values(name).nth(1).is_some();
-        if let Some(name) = in_order(arrived().filter(is_split)).into_iter().next() {
+        if let Some(name) = sorted_names(required_names().filter(is_split)).into_iter().next() {
             return Err(AuthError::NotOne { name });
         }
-        let names = in_order(arrived().filter(|name| !self.contains(name)));
+        let names = sorted_names(required_names().filter(|name| !self.contains(name)));
         if names.is_empty() { Ok(()) } else { Err(AuthError::Unsigned { names }) }
     }
 }
 
-/// Whether a header changes what a request means.
-fn matters(name: &str) -> bool {
-    let amazon = name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"));
-    amazon || name.eq_ignore_ascii_case("host") || name.eq_ignore_ascii_case("content-md5")
+/// Whether a header affects the request's meaning.
+fn must_be_signed(name: &str) -> bool {
+    let is_amz = name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"));
+    is_amz || name.eq_ignore_ascii_case("host") || name.eq_ignore_ascii_case("content-md5")
 }
 
 fn is_list(name: &str) -> bool {
-    LISTS.iter().any(|list| list.eq_ignore_ascii_case(name))
+    LIST_HEADERS.iter().any(|list| list.eq_ignore_ascii_case(name))
 }
 
-/// Names as errors have them: in lower case, each once.
-fn in_order<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
+/// Lowercases, sorts and deduplicates header names for an error.
+fn sorted_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut names: Vec<String> = names.map(str::to_ascii_lowercase).collect();
     names.sort_unstable();
     names.dedup();

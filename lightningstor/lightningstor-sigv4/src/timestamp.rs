@@ -1,18 +1,18 @@
-//! Times as signatures carry them, `20130524T000000Z`, and as other parts of requests do.
+//! Parses and formats signature timestamps (`20130524T000000Z`) and the other dates in requests.
 
 use time::{
     Date, Month, OffsetDateTime, Time, UtcOffset,
     format_description::well_known::{Rfc2822, Rfc3339},
 };
 
-/// `20130524T000000Z`, and nothing else that ISO 8601 allows.
+/// Accepts only the form `20130524T000000Z`, and no other ISO 8601 variant.
 pub(crate) fn parse(text: &str) -> Option<OffsetDateTime> {
-    let shaped = text.bytes().enumerate().all(|(at, byte)| match at {
+    let is_well_formed = text.bytes().enumerate().all(|(index, byte)| match index {
         8 => byte == b'T',
         15 => byte == b'Z',
         _ => byte.is_ascii_digit(),
     });
-    if !shaped || text.len() != 16 {
+    if !is_well_formed || text.len() != 16 {
         return None;
     }
     let number = |from: usize| text.get(from..from + 2)?.parse::<u8>().ok();
@@ -22,7 +22,7 @@ pub(crate) fn parse(text: &str) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::new_utc(date, time))
 }
 
-/// What [`parse`] reads.
+/// The inverse of [`parse`].
 pub(crate) fn print(at: OffsetDateTime) -> String {
     let at = at.checked_to_offset(UtcOffset::UTC).unwrap_or(at);
     let (hour, minute, second) = at.to_hms();
@@ -33,7 +33,7 @@ pub(crate) fn print(at: OffsetDateTime) -> String {
     text
 }
 
-/// The day alone, `20130524`, as credential scopes have it.
+/// Formats the date for a credential scope: `20130524`.
 pub(crate) fn print_date(at: OffsetDateTime) -> String {
     let at = at.checked_to_offset(UtcOffset::UTC).unwrap_or(at);
     let (year, month, day) = at.to_calendar_date();
@@ -43,7 +43,7 @@ pub(crate) fn print_date(at: OffsetDateTime) -> String {
     text
 }
 
-/// The last digits of a number. Each request has several times to print, at which `format!` is slow.
+/// The last `N` decimal digits of a number. Each request formats several timestamps, and `format!` is slow.
 fn digits<const N: usize>(mut number: u32) -> [char; N] {
     let mut digits = ['0'; N];
     for digit in digits.iter_mut().rev() {
@@ -53,13 +53,14 @@ fn digits<const N: usize>(mut number: u32) -> [char; N] {
     digits
 }
 
-/// The value of a `Date` header: `Fri, 24 May 2013 00:00:00 GMT` (RFC 9110 §5.6.7), or as [`parse`] reads it.
+/// Parses a `Date` header: `Fri, 24 May 2013 00:00:00 GMT` (RFC 9110 §5.6.7), or the format of [`parse`].
 pub(crate) fn parse_http(text: &str) -> Option<OffsetDateTime> {
     let http = || OffsetDateTime::parse(text, &Rfc2822).ok().filter(|_| text.ends_with(" GMT"));
     parse(text).or_else(http)
 }
 
-/// When a form's policy ends: `2015-12-30T12:00:00.000Z`. S3 refuses other offsets and spaces.
+/// Parses a POST policy's expiration: `2015-12-30T12:00:00.000Z`. S3 rejects other offsets, and a space
+/// instead of the `T`.
 pub(crate) fn parse_expiration(text: &str) -> Option<OffsetDateTime> {
     let exact = text.ends_with('Z') && text.get(10..11) == Some("T");
     OffsetDateTime::parse(text, &Rfc3339).ok().filter(|_| exact)
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_has_one_text() {
+    fn timestamp_round_trips_and_rejects_other_formats() {
         let text = "20130524T235960Z";
         assert_eq!(parse(text), None, "no leap seconds");
         let at = parse("20240229T235959Z").unwrap();
@@ -91,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_of_headers_and_policies_are_of_greenwich() {
+    fn header_and_policy_dates_must_be_utc() {
         let at = parse("20130524T000000Z");
         assert_eq!(parse_http("Fri, 24 May 2013 00:00:00 GMT"), at);
         assert_eq!(parse_http("20130524T000000Z"), at);

@@ -1,61 +1,61 @@
-//! Percent-encoding as signatures want it, which is as no URL library does it.
+//! SigV4's percent-encoding, which differs from that of URL libraries.
 //!
-//! What arrives is decoded once and encoded again by one table (RFC 3986 §2.3): letters, digits and `-_.~` stay, all else
-//! is `%XX` in upper case. So whatever a client encoded without need, or in lower case, has one form. Nothing is resolved or
-//! collapsed: `//`, `.` and `..` are parts of keys.
+//! Input is decoded once and re-encoded: letters, digits and `-_.~` are unchanged (RFC 3986 §2.3), and every
+//! other byte becomes `%XX` in uppercase. This normalizes unnecessary and lowercase escapes. Paths are not
+//! resolved or collapsed, because `//`, `.` and `..` can be part of a key.
 
 use crate::AuthError;
 
-/// Where an encoded text stands, which decides about two characters.
+/// The URI component, which determines how `/` and `+` are treated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
-    /// A slash stays.
+    /// Slashes are not encoded.
     Path,
-    /// A name or a value: a slash is encoded, and what arrives as `+` is a space, as S3 and HTML's forms have it.
+    /// A parameter name or value. Slashes are encoded, and `+` decodes to a space, as in S3 and HTML forms.
     Query,
 }
 
-/// SigV4's `UriEncode`: every byte except letters, digits and `-_.~` becomes `%XX` in upper case. A slash is encoded only
-/// if `encode_slash` is true, as in a query; paths keep their slashes.
+/// SigV4's `UriEncode`: every byte except letters, digits and `-_.~` becomes `%XX` in upper case. A slash is
+/// encoded only if `encode_slash` is true, as in a query; paths keep their slashes.
 pub fn aws_uri_encode(input: &str, encode_slash: bool) -> String {
     let part = if encode_slash { Part::Query } else { Part::Path };
     let mut text = String::with_capacity(input.len());
-    input.bytes().for_each(|byte| put(&mut text, byte, part));
+    input.bytes().for_each(|byte| push_encoded(&mut text, byte, part));
     text
 }
 
-/// A key as the path of a request line: `photos/a b.jpg` is `photos/a%20b.jpg`.
+/// Encodes a path or object key: `photos/a b.jpg` becomes `photos/a%20b.jpg`.
 pub fn encode_path(path: &str) -> String {
     aws_uri_encode(path, false)
 }
 
-/// A name or a value as a query has it: `a b/c` is `a%20b%2Fc`.
+/// Encodes a query parameter's name or value: `a b/c` becomes `a%20b%2Fc`.
 pub fn encode_value(value: &str) -> String {
     aws_uri_encode(value, true)
 }
 
-/// The canonical form of what arrived.
-pub(crate) fn canonical(arrived: &str, part: Part) -> Result<String, AuthError> {
-    let mut text = String::with_capacity(arrived.len());
-    decode(arrived, part, |byte| put(&mut text, byte, part))?;
+/// Re-encodes a received URI component in canonical form.
+pub(crate) fn canonical(raw: &str, part: Part) -> Result<String, AuthError> {
+    let mut text = String::with_capacity(raw.len());
+    decode(raw, part, |byte| push_encoded(&mut text, byte, part))?;
     Ok(text)
 }
 
-/// What a name or a value of a query stands for, if that is text.
+/// Decodes a query parameter's name or value. Returns `None` for an invalid escape or invalid UTF-8.
 pub fn decode_value(encoded: &str) -> Option<String> {
     let mut bytes = Vec::with_capacity(encoded.len());
     decode(encoded, Part::Query, |byte| bytes.push(byte)).ok()?;
     String::from_utf8(bytes).ok()
 }
 
-/// A `%` without two digits has no meaning that everybody agrees on, so it is refused.
-fn decode(text: &str, part: Part, mut each: impl FnMut(u8)) -> Result<(), AuthError> {
+/// Rejects a `%` without two hexadecimal digits, because implementations disagree on its meaning.
+fn decode(text: &str, part: Part, mut emit: impl FnMut(u8)) -> Result<(), AuthError> {
     let digit = |byte: Option<&u8>| {
         byte.and_then(|byte| char::from(*byte).to_digit(16)).and_then(|digit| u8::try_from(digit).ok())
     };
     let mut bytes = text.as_bytes().iter();
     while let Some(byte) = bytes.next() {
-        each(match byte {
+        emit(match byte {
             b'%' => match (digit(bytes.next()), digit(bytes.next())) {
                 (Some(high), Some(low)) => high << 4 | low,
                 _ => return Err(AuthError::Uri { found: text.to_owned() }),
@@ -67,12 +67,12 @@ fn decode(text: &str, part: Part, mut each: impl FnMut(u8)) -> Result<(), AuthEr
     Ok(())
 }
 
-fn put(text: &mut String, byte: u8, part: Part) {
+fn push_encoded(text: &mut String, byte: u8, part: Part) {
     const DIGITS: [char; 16] =
         ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'A', 'B', 'C', 'D', 'E', 'F'];
-    let stays =
+    let is_literal =
         byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || (byte == b'/' && part == Part::Path);
-    if stays {
+    if is_literal {
         text.push(char::from(byte));
     } else {
         text.extend(['%', DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
@@ -84,8 +84,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_arrives_in_many_forms_has_one() {
-        for (arrived, path, query) in [
+    fn equivalent_encodings_have_one_canonical_form() {
+        for (raw, path, query) in [
             ("", "", ""),
             ("/a//b/../c/./", "/a//b/../c/./", "%2Fa%2F%2Fb%2F..%2Fc%2F.%2F"),
             ("%41%2d%5f%2E%7e", "A-_.~", "A-_.~"),
@@ -99,8 +99,8 @@ mod tests {
                 "%2A%27%28%29%21%24%26%2C%3B%3D%3A%40%22",
             ),
         ] {
-            assert_eq!(canonical(arrived, Part::Path).unwrap(), path, "{arrived}");
-            assert_eq!(canonical(arrived, Part::Query).unwrap(), query, "{arrived}");
+            assert_eq!(canonical(raw, Part::Path).unwrap(), path, "{raw}");
+            assert_eq!(canonical(raw, Part::Query).unwrap(), query, "{raw}");
         }
         assert_eq!(encode_path("photos/a b+%.jpg"), "photos/a%20b%2B%25.jpg");
         assert_eq!(decode_value("a%20b%2Fc").as_deref(), Some("a b/c"));
@@ -115,9 +115,9 @@ mod tests {
     }
 
     #[test]
-    fn half_an_escape_is_refused() {
-        for arrived in ["%", "%4", "a%", "%zz", "%4g", "%%41", "%+1", "100%"] {
-            assert!(matches!(canonical(arrived, Part::Path), Err(AuthError::Uri { .. })), "{arrived}");
+    fn incomplete_escape_is_rejected() {
+        for raw in ["%", "%4", "a%", "%zz", "%4g", "%%41", "%+1", "100%"] {
+            assert!(matches!(canonical(raw, Part::Path), Err(AuthError::Uri { .. })), "{raw}");
         }
     }
 }

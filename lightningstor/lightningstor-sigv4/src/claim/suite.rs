@@ -1,8 +1,8 @@
-//! AWS's own signing suite, which the `aws-sigv4` crate ships: each request as it was signed, what it comes down to on the
-//! way, and its signature, in the header and in the query.
+//! Runs AWS's signing test suite, which the `aws-sigv4` crate ships. Each case has a signed request, its
+//! canonical request, string to sign and signature, for both header and query signing.
 //!
-//! The suite is for services that are not S3, whose clients tidy and encode paths before they sign them. Where a case is
-//! about that, the test does as those clients do, and leaves the rest to the crate.
+//! The suite targets services other than S3, whose clients normalize and encode paths before signing. For
+//! such cases, the test transforms the path as those clients do.
 
 use std::{fs, path::PathBuf};
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::*;
 use crate::{
     Endpoint,
-    authenticate::{parse_authorization, state_link},
+    authenticate::{parse_authorization, parse_presigned_params},
 };
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY";
@@ -33,12 +33,12 @@ struct Credentials {
 }
 
 struct Case {
-    folder: PathBuf,
+    dir: PathBuf,
     context: Context,
 }
 
-/// A request of the suite's text files.
-struct Arrived {
+/// A request parsed from one of the suite's text files.
+struct SuiteRequest {
     method: String,
     path: String,
     query: String,
@@ -46,10 +46,10 @@ struct Arrived {
     body: String,
 }
 
-impl Arrived {
+impl SuiteRequest {
     fn parse(text: &str) -> Self {
         let (head, body) = text.split_once("\n\n").unwrap_or_else(|| (text.trim_end(), ""));
-        // A folded line goes on with the one before (RFC 9112 §5.2).
+        // A folded line continues the previous one (RFC 9112 §5.2).
         let head = head.replace("\n ", " ");
         let mut lines = head.lines();
         let (method, target) = lines.next().unwrap().split_once(' ').unwrap();
@@ -57,7 +57,9 @@ impl Arrived {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let headers =
             lines.map(|line| line.split_once(':').unwrap()).map(|(name, value)| (name.into(), value.into()));
-        let (method, path, query) = (method.into(), path.into(), query.into());
+        let method = method.into();
+        let path = path.into();
+        let query = query.into();
         Self { method, path, query, headers: headers.collect(), body: body.trim_end().into() }
     }
 
@@ -70,42 +72,42 @@ impl Arrived {
 
 impl Case {
     fn read(&self, file: &str) -> String {
-        fs::read_to_string(self.folder.join(file)).unwrap().trim_end().to_owned()
+        fs::read_to_string(self.dir.join(file)).unwrap().trim_end().to_owned()
     }
 
-    fn arrived(&self, file: &str) -> Arrived {
-        let mut arrived = Arrived::parse(&fs::read_to_string(self.folder.join(file)).unwrap());
+    fn load_request(&self, file: &str) -> SuiteRequest {
+        let mut suite_request = SuiteRequest::parse(&fs::read_to_string(self.dir.join(file)).unwrap());
         if self.context.normalize {
-            arrived.path = normalized(&arrived.path);
+            suite_request.path = normalized(&suite_request.path);
         }
-        arrived
+        suite_request
     }
 
     fn endpoint(&self) -> Endpoint {
         Endpoint { region: self.context.region.clone(), service: self.context.service.clone() }
     }
 
-    fn header_claim(&self, arrived: &Arrived) -> Claim {
-        arrived.with(|request| {
-            let signed_at = timestamp::parse(request.only("x-amz-date").unwrap().unwrap()).unwrap();
-            let parts = parse_authorization(request.only("authorization").unwrap().unwrap()).unwrap();
-            let stated = parts.stated(request, &self.endpoint(), signed_at).unwrap();
-            claim(request, &Query::parse(request.query).unwrap(), stated, &arrived.body)
+    fn header_claim(&self, suite_request: &SuiteRequest) -> Claim {
+        suite_request.with(|request| {
+            let signed_at = timestamp::parse(request.single_value("x-amz-date").unwrap().unwrap()).unwrap();
+            let parts = parse_authorization(request.single_value("authorization").unwrap().unwrap()).unwrap();
+            let params = parts.into_params(request, &self.endpoint(), signed_at).unwrap();
+            claim(request, &Query::parse(request.query).unwrap(), params, &suite_request.body)
         })
     }
 
-    fn link_claim(&self, arrived: &Arrived) -> Claim {
-        arrived.with(|request| {
+    fn query_claim(&self, suite_request: &SuiteRequest) -> Claim {
+        suite_request.with(|request| {
             let query = Query::parse(request.query).unwrap();
             let signed_headers = query.required("X-Amz-SignedHeaders").unwrap();
-            let stated = state_link(&query, &signed_headers, &self.endpoint()).unwrap();
-            claim(request, &query, stated, &arrived.body)
+            let params = parse_presigned_params(&query, &signed_headers, &self.endpoint()).unwrap();
+            claim(request, &query, params, &suite_request.body)
         })
     }
 
-    /// `form` is `header` or `query`, as the suite's files begin.
+    /// `form` is the prefix of the suite's file names: `header` or `query`.
     fn check(&self, form: &str, claim: &Claim) {
-        let name = format!("{} {form}", self.folder.display());
+        let name = format!("{} {form}", self.dir.display());
         let canonical = String::from_utf8(claim.canonical_request.clone()).unwrap();
         assert_eq!(canonical, self.read(&format!("{form}-canonical-request.txt")), "{name}");
         assert_eq!(claim.string_to_sign(), self.read(&format!("{form}-string-to-sign.txt")), "{name}");
@@ -115,27 +117,28 @@ impl Case {
     }
 }
 
-/// These services have the hash of the body where S3 has what `x-amz-content-sha256` says.
-fn claim(request: &Request<'_>, query: &Query, stated: Stated<'_>, body: &str) -> Claim {
-    Claim::new(request, query, stated, &Digest::of(body.as_bytes()).to_string(), Payload::Unsigned).unwrap()
+/// These services sign the body's hash where S3 signs the value of `x-amz-content-sha256`.
+fn claim(request: &Request<'_>, query: &Query, params: SignatureParams<'_>, body: &str) -> Claim {
+    Claim::new(request, query, params, &Digest::of(body.as_bytes()).to_string(), Payload::Unsigned).unwrap()
 }
 
-/// RFC 3986 §5.2.4, and slashes in a row are one.
+/// Removes dot segments (RFC 3986 §5.2.4) and collapses repeated slashes.
 fn normalized(path: &str) -> String {
-    let mut kept = Vec::new();
+    let mut segments = Vec::new();
     for segment in path.split('/').filter(|segment| !matches!(*segment, "" | ".")) {
         if segment == ".." {
-            kept.pop();
+            segments.pop();
         } else {
-            kept.push(segment);
+            segments.push(segment);
         }
     }
-    let end = if kept.is_empty() || !path.ends_with('/') { "" } else { "/" };
-    format!("/{}{end}", kept.join("/"))
+    let end = if segments.is_empty() || !path.ends_with('/') { "" } else { "/" };
+    format!("/{}{end}", segments.join("/"))
 }
 
-/// Tests run in their package's folder. Where that was when they were compiled may be another clone.
-fn suite() -> PathBuf {
+/// Locates the suite from the working directory, because the compile-time path may belong to another
+/// checkout.
+fn suite_dir() -> PathBuf {
     let options = vec!["--locked".to_owned()];
     let metadata = MetadataCommand::new().other_options(options).exec().unwrap();
     let package = metadata.packages.iter().find(|package| package.name.as_str() == "aws-sigv4").unwrap();
@@ -143,46 +146,52 @@ fn suite() -> PathBuf {
 }
 
 #[test]
-fn every_case_of_the_suite_is_read_as_it_was_signed() {
-    let folders: Vec<PathBuf> = fs::read_dir(suite()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    let (new, old): (Vec<_>, Vec<_>) =
-        folders.into_iter().partition(|folder| folder.join("context.json").exists());
-    assert!(new.len() >= 38, "{} cases", new.len());
-    for folder in new {
-        let context =
-            serde_json::from_str(&fs::read_to_string(folder.join("context.json")).unwrap()).unwrap();
-        let case = Case { folder, context };
-        case.check("header", &case.header_claim(&case.arrived("header-signed-request.txt")));
-        let mut link = case.arrived("query-signed-request.txt");
+fn aws_test_suite_verifies() {
+    let dirs: Vec<PathBuf> = fs::read_dir(suite_dir()).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let (with_context, without_context): (Vec<_>, Vec<_>) =
+        dirs.into_iter().partition(|dir| dir.join("context.json").exists());
+    assert!(with_context.len() >= 38, "{} cases", with_context.len());
+    for dir in with_context {
+        let context = serde_json::from_str(&fs::read_to_string(dir.join("context.json")).unwrap()).unwrap();
+        let case = Case { dir, context };
+        case.check("header", &case.header_claim(&case.load_request("header-signed-request.txt")));
+        let mut presigned = case.load_request("query-signed-request.txt");
         if case.context.omit_session_token {
-            // Some services add the token when they have signed. S3 does not, and the crate refuses it.
-            let signed = link.query.split('&').filter(|pair| !pair.starts_with("X-Amz-Security-Token="));
-            link.query = signed.collect::<Vec<_>>().join("&");
+            // Some services add the token after signing. S3 does not, and this crate rejects such requests.
+            let signed = presigned.query.split('&').filter(|pair| !pair.starts_with("X-Amz-Security-Token="));
+            presigned.query = signed.collect::<Vec<_>>().join("&");
         }
-        case.check("query", &case.link_claim(&link));
+        case.check("query", &case.query_claim(&presigned));
     }
-    let mut old: Vec<_> = old.iter().map(|folder| folder.file_name().unwrap().to_str().unwrap()).collect();
-    old.sort_unstable();
-    assert_eq!(old, ["double-encode-path", "double-url-encode"], "cases that the next test is about");
+    let mut without_context: Vec<_> =
+        without_context.iter().map(|dir| dir.file_name().unwrap().to_str().unwrap()).collect();
+    without_context.sort_unstable();
+    assert_eq!(
+        without_context,
+        ["double-encode-path", "double-url-encode"],
+        "cases covered by the next test"
+    );
 }
 
-/// Two cases have no context and not all files. They are about services that encode a path that is encoded already.
+/// These two cases lack `context.json` and some other files. They cover services that encode an already
+/// encoded path.
 #[test]
-fn paths_that_were_encoded_twice_are_read_as_they_were_signed() {
+fn double_encoded_paths_verify() {
     for (name, region, service, secret_access_key, same_date) in [
         ("double-encode-path", "us-east-1", "service", "notrealrnrELgWzOk3IfjzDKtFBhDby", false),
         ("double-url-encode", "us-east-2", "lambda", SECRET, true),
     ] {
         let credentials = Credentials { secret_access_key: secret_access_key.to_owned() };
-        let (region, service) = (region.to_owned(), service.to_owned());
+        let region = region.to_owned();
+        let service = service.to_owned();
         let context = Context { credentials, normalize: false, region, service, omit_session_token: false };
-        let case = Case { folder: suite().join(name), context };
-        let mut arrived = case.arrived("header-signed-request.txt");
-        arrived.path = arrived.path.replace('%', "%25");
-        let claim = case.header_claim(&arrived);
+        let case = Case { dir: suite_dir().join(name), context };
+        let mut suite_request = case.load_request("header-signed-request.txt");
+        suite_request.path = suite_request.path.replace('%', "%25");
+        let claim = case.header_claim(&suite_request);
         assert!(claim.verify(&SigningKey::derive(secret_access_key, claim.scope())).is_ok(), "{name}");
         let canonical = String::from_utf8(claim.canonical_request).unwrap();
-        // In one of them the canonical request is of another day than the signature.
+        // In one case, the suite's canonical request has a different date from its signature.
         let expected = case.read("header-canonical-request.txt");
         let expected =
             if same_date { expected } else { expected.replace("20210511T154045Z", "20150830T123600Z") };

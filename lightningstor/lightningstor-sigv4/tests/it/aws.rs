@@ -1,4 +1,4 @@
-//! AWS's own signer, with the settings that its SDK for S3 has.
+//! AWS's own signer, configured as in the S3 SDK.
 
 use std::time::{Duration, SystemTime};
 
@@ -12,7 +12,7 @@ use aws_sigv4::{
 };
 use aws_smithy_runtime_api::{client::identity::Identity, http::Headers};
 
-use crate::sent::{ACCESS_KEY, SECRET_KEY, Sent, may_24};
+use crate::sent::{ACCESS_KEY, SECRET_KEY, TestRequest, may_24};
 
 /// Names and values.
 type Pairs = Vec<(String, String)>;
@@ -29,35 +29,41 @@ impl Aws {
         params.time(SystemTime::from(may_24())).settings(settings).build().unwrap()
     }
 
-    /// Adds the headers that sign a request. `payload` is what `x-amz-content-sha256` will say.
-    pub(crate) fn sign_headers(&self, sent: &mut Sent, payload: &str) {
+    /// Adds the signature headers to a request. `payload` becomes the value of `x-amz-content-sha256`.
+    pub(crate) fn sign_headers(&self, request: &mut TestRequest, payload: &str) {
         let body = SignableBody::Precomputed(payload.to_owned());
-        let (headers, _) = self.instructions(sent, body, SignatureLocation::Headers, None);
-        sent.headers.extend(headers);
+        let (headers, _) = self.instructions(request, body, SignatureLocation::Headers, None);
+        request.headers.extend(headers);
     }
 
-    /// The parameters, not yet encoded, that make a link of a request.
-    pub(crate) fn sign_query(&self, sent: &Sent, life: Duration) -> Pairs {
-        self.instructions(sent, SignableBody::UnsignedPayload, SignatureLocation::QueryParams, Some(life)).1
+    /// Returns the unencoded query parameters that presign a request.
+    pub(crate) fn sign_query(&self, request: &TestRequest, lifetime: Duration) -> Pairs {
+        self.instructions(
+            request,
+            SignableBody::UnsignedPayload,
+            SignatureLocation::QueryParams,
+            Some(lifetime),
+        )
+        .1
     }
 
     fn instructions(
         &self,
-        sent: &Sent,
+        request: &TestRequest,
         body: SignableBody<'_>,
-        place: SignatureLocation,
-        life: Option<Duration>,
+        location: SignatureLocation,
+        lifetime: Option<Duration>,
     ) -> (Pairs, Pairs) {
         let mut settings = SigningSettings::default();
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-        settings.signature_location = place;
-        settings.expires_in = life;
-        let uri = format!("https://s3.example{}?{}", sent.path, sent.query);
-        let headers = sent.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let request = SignableRequest::new(&sent.method, uri, headers, body).unwrap();
-        let (instructions, _) = sign(request, &self.params(settings).into()).unwrap().into_parts();
+        settings.signature_location = location;
+        settings.expires_in = lifetime;
+        let uri = format!("https://s3.example{}?{}", request.path, request.query);
+        let headers = request.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let signable = SignableRequest::new(&request.method, uri, headers, body).unwrap();
+        let (instructions, _) = sign(signable, &self.params(settings).into()).unwrap().into_parts();
         let (headers, parameters) = instructions.into_parts();
         let headers =
             headers.iter().map(|header| (header.name().to_owned(), header.value().to_owned())).collect();
@@ -66,8 +72,8 @@ impl Aws {
         (headers, parameters)
     }
 
-    /// Signed chunks, the last one, and the trailers with their signature, each on its own. `seed` is the request's
-    /// signature.
+    /// Returns the signed data chunks, the final chunk and the signed trailers, as separate buffers. `seed`
+    /// is the request's signature.
     pub(crate) fn chunks(
         &self,
         seed: &str,
@@ -100,6 +106,6 @@ impl Aws {
 }
 
 /// The signature in an `Authorization` header.
-pub(crate) fn signature(sent: &Sent) -> &str {
-    sent.header("authorization").rsplit_once("Signature=").unwrap().1
+pub(crate) fn signature(request: &TestRequest) -> &str {
+    request.header("authorization").rsplit_once("Signature=").unwrap().1
 }

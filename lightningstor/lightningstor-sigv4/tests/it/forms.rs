@@ -1,12 +1,13 @@
-//! Uploads from forms: AWS's published example, what botocore makes, and what policies can say.
+//! Form uploads: AWS's published example, a form from botocore, and policy conditions.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use lightningstor_sigv4::{AuthError, Form, Request, SigningKey, authenticate_form};
 use time::{Duration, OffsetDateTime};
 
-use crate::sent::{ACCESS_KEY, Refused, SECRET_KEY, endpoint, key, may_24};
+use crate::sent::{ACCESS_KEY, Rejection, SECRET_KEY, endpoint, key, may_24};
 
-/// What signs a form whose policy says this, beside the fields that it has.
+/// Returns `fields` plus the signature fields for `policy`. `$SIGNING` in the policy expands to the
+/// conditions for those fields.
 pub(crate) fn sign(policy: &str, fields: &[(&str, &str)]) -> Vec<(String, String)> {
     let credential = format!("{ACCESS_KEY}/20130524/us-east-1/s3/aws4_request");
     let date = "20130524T000000Z";
@@ -26,13 +27,13 @@ pub(crate) fn sign(policy: &str, fields: &[(&str, &str)]) -> Vec<(String, String
     fields.iter().chain(&signing).map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-/// The bytes that the file may have.
+/// Verifies a form, and returns the minimum and maximum file size.
 pub(crate) fn check(
     request: &Request<'_>,
     bucket: &str,
     fields: &[(String, String)],
     now: OffsetDateTime,
-) -> Result<(u64, u64), Refused> {
+) -> Result<(u64, u64), Rejection> {
     let fields: Vec<_> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let claim = authenticate_form(request, Form { bucket, fields: &fields }, &endpoint(), now)?.unwrap();
     let bytes = claim.verify(&key(claim.access_key(), claim.scope()))?;
@@ -43,7 +44,7 @@ const POST: Request<'_> =
     Request { method: "POST", path: "/photos", query: "", headers: &[("host", b"s3.example")] };
 
 #[test]
-fn the_published_form_is_taken_until_its_policy_expires() {
+fn published_form_verifies_until_policy_expires() {
     let policy = concat!(
         "eyAiZXhwaXJhdGlvbiI6ICIyMDE1LTEyLTMwVDEyOjAwOjAwLjAwMFoiLA0KICAiY29uZGl0aW9ucyI6IFsNCiAgICB7ImJ1Y2tldCI6ICJzaWd2",
         "NGV4YW1wbGVidWNrZXQifSwNCiAgICBbInN0YXJ0cy13aXRoIiwgIiRrZXkiLCAidXNlci91c2VyMS8iXSwNCiAgICB7ImFjbCI6ICJwdWJsaWMt",
@@ -71,17 +72,17 @@ fn the_published_form_is_taken_until_its_policy_expires() {
     let signed_at =
         may_24().replace_date(time::Date::from_calendar_date(2015, time::Month::December, 29).unwrap());
     let form = Form { bucket: "sigv4examplebucket", fields: &fields };
-    let verdict = |now| -> Result<_, AuthError> {
+    let verify_at = |now| -> Result<_, AuthError> {
         let claim = authenticate_form(&POST, form, &endpoint(), now)?.unwrap();
         claim.verify(&SigningKey::derive(SECRET_KEY, claim.scope()))
     };
-    assert_eq!(verdict(signed_at).unwrap(), 0..=u64::MAX);
-    assert!(verdict(signed_at + Duration::hours(36) - Duration::SECOND).is_ok());
-    assert!(verdict(signed_at + Duration::hours(36)).is_err());
+    assert_eq!(verify_at(signed_at).unwrap(), 0..=u64::MAX);
+    assert!(verify_at(signed_at + Duration::hours(36) - Duration::SECOND).is_ok());
+    assert!(verify_at(signed_at + Duration::hours(36)).is_err());
 }
 
 #[test]
-fn a_form_of_botocore_is_taken() {
+fn botocore_form_verifies() {
     let policy = concat!(
         "eyJleHBpcmF0aW9uIjogIjIwMTMtMDUtMjRUMDE6MDA6MDBaIiwgImNvbmRpdGlvbnMiOiBbeyJhY2wiOiAicHJpdmF0ZSJ9LCBbImNvbnRlbnQt",
         "bGVuZ3RoLXJhbmdlIiwgMSwgMTBdLCB7ImJ1Y2tldCI6ICJwaG90b3MifSwgWyJzdGFydHMtd2l0aCIsICIka2V5IiwgImFubi8iXSwgeyJ4LWFt",
@@ -102,14 +103,14 @@ fn a_form_of_botocore_is_taken() {
 }
 
 #[test]
-fn a_form_that_nobody_signed_is_of_nobody() {
+fn unsigned_form_is_anonymous() {
     let fields = [("key", "cat.jpg"), ("acl", "public-read")];
     let form = Form { bucket: "photos", fields: &fields };
     assert!(authenticate_form(&POST, form, &endpoint(), may_24()).unwrap().is_none());
 }
 
-/// Conditions beside `{"bucket": "photos"}`, the fields that they are about, and the answer: the bytes that the file may
-/// have, or the code.
+/// Columns: the conditions in addition to `{"bucket": "photos"}`, the form's fields, and the expected file
+/// size range or error code.
 const CONDITIONS: &str = r#"
 ["eq", "$key", "a.jpg"]                          | key=a.jpg                       | any
 ["eq", "$key", "a.jpg"]                          | KEY=a.jpg                       | any
@@ -143,8 +144,8 @@ const CONDITIONS: &str = r#"
 "#;
 
 #[test]
-fn forms_are_held_to_each_condition_of_their_policy() {
-    let mut wrong = Vec::new();
+fn policy_conditions_are_enforced() {
+    let mut failures = Vec::new();
     for row in CONDITIONS.trim().lines() {
         let [condition, fields, expected] = row.split('|').map(str::trim).collect::<Vec<_>>()[..] else {
             panic!("{row}")
@@ -153,20 +154,20 @@ fn forms_are_held_to_each_condition_of_their_policy() {
             r#"{{"expiration": "2013-05-25T00:00:00Z", "conditions": [{{"bucket": "photos"}}, $SIGNING, {condition}]}}"#
         );
         let fields: Vec<_> = fields.split(" & ").filter_map(|field| field.split_once('=')).collect();
-        let found = match check(&POST, "photos", &sign(&policy, &fields), may_24()) {
+        let actual = match check(&POST, "photos", &sign(&policy, &fields), may_24()) {
             Ok((0, u64::MAX)) => "any".to_owned(),
             Ok((min, max)) => format!("{min}-{max}"),
-            Err(refused) => refused.code.as_str().to_owned(),
+            Err(rejection) => rejection.code.as_str().to_owned(),
         };
-        if found != expected {
-            wrong.push(format!("{row}: {found}"));
+        if actual != expected {
+            failures.push(format!("{row}: {actual}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
 #[test]
-fn a_policy_is_json_with_two_members() {
+fn malformed_policy_documents_are_rejected() {
     for policy in [
         "",
         "[]",
@@ -177,7 +178,7 @@ fn a_policy_is_json_with_two_members() {
         r#"{"expiration": "2013-05-25T00:00:00Z", "conditions": [{"bucket": "photos"}, $SIGNING], "Version": "1"}"#,
         r#"{"expiration": "2013-05-25T00:00:00Z", "conditions": {"bucket": "photos"}}"#,
     ] {
-        let refused = check(&POST, "photos", &sign(policy, &[]), may_24()).unwrap_err();
-        assert_eq!(refused.code.as_str(), "InvalidPolicyDocument", "{policy} {refused:?}");
+        let rejection = check(&POST, "photos", &sign(policy, &[]), may_24()).unwrap_err();
+        assert_eq!(rejection.code.as_str(), "InvalidPolicyDocument", "{policy} {rejection:?}");
     }
 }

@@ -1,5 +1,4 @@
-//! Signatures through the crate's public face, held against AWS's own signer, its published examples, and requests that use
-//! what signatures do not cover.
+//! Tests the public API against AWS's own signer, its published examples, and tampered requests.
 #![expect(clippy::panic, clippy::unwrap_used, reason = "a failing test panics")]
 
 mod aws;

@@ -1,8 +1,8 @@
-//! Random requests, signed by AWS's own signer: each is accepted however it is encoded on its way, and refused after any one
-//! change to what was signed.
+//! Random requests, signed by AWS's own signer. Each must be accepted in any equivalent encoding, and
+//! rejected after any single change to its signed content.
 //!
-//! `LIGHTNINGSTOR_SIGV4_CASES` says how many, `LIGHTNINGSTOR_SIGV4_SEED` which. A case that fails prints its seed, and is the
-//! first one of that seed.
+//! `LIGHTNINGSTOR_SIGV4_CASES` sets the number of cases, and `LIGHTNINGSTOR_SIGV4_SEED` the first seed. A
+//! failing case prints its seed; a run with that seed starts with that case.
 
 use std::time::Duration;
 
@@ -11,27 +11,33 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _}
 
 use crate::{
     aws::{Aws, signature},
-    sent::{Sent, may_24, receive},
+    sent::{TestRequest, may_24, receive},
 };
 
 const CASES: u64 = 3000;
 const SEED: u64 = 0x5eed_0515;
 
-/// Where the signature stands, and what it says of the payload.
+/// The signature's location and the payload mode.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Way {
-    Link,
+enum SigningMode {
+    Presigned,
     Unsigned,
-    Whole,
+    Hashed,
     Chunks,
     ChunksAndTrailer,
     UnsignedChunks,
 }
 
-const WAYS: [Way; 6] =
-    [Way::Link, Way::Unsigned, Way::Whole, Way::Chunks, Way::ChunksAndTrailer, Way::UnsignedChunks];
+const SIGNING_MODES: [SigningMode; 6] = [
+    SigningMode::Presigned,
+    SigningMode::Unsigned,
+    SigningMode::Hashed,
+    SigningMode::Chunks,
+    SigningMode::ChunksAndTrailer,
+    SigningMode::UnsignedChunks,
+];
 
-/// What can be changed of what was signed.
+/// The ways of tampering with a signed request.
 const CHANGES: [&str; 9] = [
     "method",
     "path",
@@ -44,59 +50,59 @@ const CHANGES: [&str; 9] = [
     "payload",
 ];
 
-/// A request by what it means. How that is written is chosen anew whenever it is sent.
+/// A request in decoded form. Its encoding is randomized each time it is sent.
 #[derive(Clone, Debug)]
-struct Meant {
+struct LogicalRequest {
     method: String,
     path: Vec<u8>,
     parameters: Vec<(String, String)>,
     headers: Vec<(String, String)>,
-    /// The payload, and the body that it travels in.
+    /// The payload. `body` holds it with its framing.
     data: Vec<u8>,
     body: Vec<u8>,
 }
 
-fn text(dice: &mut StdRng, length_max: usize) -> String {
-    let length = dice.random_range(0..=length_max);
-    let character = |dice: &mut StdRng| match dice.random_range(0..10) {
-        0 => char::from(dice.random_range(0..128_u8)),
-        1 => *[' ', '/', '+', '%', '=', '&', '~', '*'].choose(dice).unwrap(),
-        2 => char::from_u32(dice.random_range(0x80..0xd7ff)).unwrap(),
-        _ => char::from(dice.random_range(b'a'..=b'z')),
+fn text(rng: &mut StdRng, length_max: usize) -> String {
+    let length = rng.random_range(0..=length_max);
+    let character = |rng: &mut StdRng| match rng.random_range(0..10) {
+        0 => char::from(rng.random_range(0..128_u8)),
+        1 => *[' ', '/', '+', '%', '=', '&', '~', '*'].choose(rng).unwrap(),
+        2 => char::from_u32(rng.random_range(0x80..0xd7ff)).unwrap(),
+        _ => char::from(rng.random_range(b'a'..=b'z')),
     };
-    (0..length).map(|_| character(dice)).collect()
+    (0..length).map(|_| character(rng)).collect()
 }
 
-/// Of a header, which has no line breaks. Clients disagree about tabs.
-fn value(dice: &mut StdRng) -> String {
-    text(dice, 12).chars().filter(|character| !character.is_control()).collect()
+/// A header value, without control characters: line breaks are invalid, and clients disagree about tabs.
+fn value(rng: &mut StdRng) -> String {
+    text(rng, 12).chars().filter(|character| !character.is_control()).collect()
 }
 
-fn name(dice: &mut StdRng, start: &str) -> String {
-    let letters: String = (0..6).map(|_| char::from(dice.random_range(b'a'..=b'z'))).collect();
-    format!("{start}{letters}")
+fn name(rng: &mut StdRng, prefix: &str) -> String {
+    let letters: String = (0..6).map(|_| char::from(rng.random_range(b'a'..=b'z'))).collect();
+    format!("{prefix}{letters}")
 }
 
-fn path(dice: &mut StdRng) -> Vec<u8> {
+fn path(rng: &mut StdRng) -> Vec<u8> {
     let mut path = vec![b'/'];
-    for _ in 0..dice.random_range(0..6) {
-        match dice.random_range(0..6) {
-            0 => path.push(dice.random()),
-            1 => path.extend(["//", "/../", "/./", ".", "%2F", "+"].choose(dice).unwrap().bytes()),
-            _ => path.extend(text(dice, 8).bytes()),
+    for _ in 0..rng.random_range(0..6) {
+        match rng.random_range(0..6) {
+            0 => path.push(rng.random()),
+            1 => path.extend(["//", "/../", "/./", ".", "%2F", "+"].choose(rng).unwrap().bytes()),
+            _ => path.extend(text(rng, 8).bytes()),
         }
     }
     path
 }
 
-/// Percent-encodes what must be, and this share of all else.
-fn encoded(dice: &mut StdRng, bytes: &[u8], stays: &[u8], share: f64) -> String {
+/// Percent-encodes all reserved bytes except `literals`, and any other byte with the given probability.
+fn encoded(rng: &mut StdRng, bytes: &[u8], literals: &[u8], probability: f64) -> String {
     let mut text = String::new();
     for byte in bytes {
-        let plain = byte.is_ascii_alphanumeric() || b"-_.~".contains(byte) || stays.contains(byte);
-        if plain && !dice.random_bool(share) {
+        let plain = byte.is_ascii_alphanumeric() || b"-_.~".contains(byte) || literals.contains(byte);
+        if plain && !rng.random_bool(probability) {
             text.push(char::from(*byte));
-        } else if dice.random_bool(share) {
+        } else if rng.random_bool(probability) {
             text.push_str(&format!("%{byte:02x}"));
         } else {
             text.push_str(&format!("%{byte:02X}"));
@@ -105,95 +111,101 @@ fn encoded(dice: &mut StdRng, bytes: &[u8], stays: &[u8], share: f64) -> String 
     text
 }
 
-impl Meant {
-    fn random(dice: &mut StdRng) -> Self {
-        let method = *["GET", "PUT", "POST", "DELETE", "HEAD"].choose(dice).unwrap();
+impl LogicalRequest {
+    fn random(rng: &mut StdRng) -> Self {
+        let method = *["GET", "PUT", "POST", "DELETE", "HEAD"].choose(rng).unwrap();
         let mut parameters = Vec::new();
-        for _ in 0..dice.random_range(0..4) {
-            parameters.push((name(dice, "p") + &text(dice, 3), text(dice, 9)));
+        for _ in 0..rng.random_range(0..4) {
+            parameters.push((name(rng, "p") + &text(rng, 3), text(rng, 9)));
         }
         let mut headers = vec![("host".to_owned(), "s3.example:9000".to_owned())];
-        for _ in 0..dice.random_range(0..4) {
-            let start = *["x-amz-meta-", "x-amz-", "x-", "content-"].choose(dice).unwrap();
-            headers.push((name(dice, start), value(dice)));
+        for _ in 0..rng.random_range(0..4) {
+            let prefix = *["x-amz-meta-", "x-amz-", "x-", "content-"].choose(rng).unwrap();
+            headers.push((name(rng, prefix), value(rng)));
         }
-        // Lines of one header are joined, unless it is one of Amazon's.
-        for _ in 0..dice.random_range(0..3) {
-            headers.push(("cache-control".to_owned(), value(dice)));
+        // Repeated header lines are joined. They are not allowed for `x-amz-*` headers.
+        for _ in 0..rng.random_range(0..3) {
+            headers.push(("cache-control".to_owned(), value(rng)));
         }
-        let data: Vec<u8> = (0..dice.random_range(0..300)).map(|_| dice.random()).collect();
-        Self { method: method.to_owned(), path: path(dice), parameters, headers, body: data.clone(), data }
+        let data: Vec<u8> = (0..rng.random_range(0..300)).map(|_| rng.random()).collect();
+        Self { method: method.to_owned(), path: path(rng), parameters, headers, body: data.clone(), data }
     }
 
-    /// With 0.0 it is canonical, so that AWS's signer signs it as it stands.
-    fn written(&self, dice: &mut StdRng, share: f64) -> Sent {
+    /// With a probability of 0.0 the encoding is canonical, which AWS's signer signs unchanged.
+    fn encode(&self, rng: &mut StdRng, probability: f64) -> TestRequest {
         let mut pairs = Vec::new();
         for (name, value) in &self.parameters {
-            let name = encoded(dice, name.as_bytes(), b"", share);
-            pairs.push(format!("{name}={}", encoded(dice, value.as_bytes(), b"", share)));
+            let name = encoded(rng, name.as_bytes(), b"", probability);
+            pairs.push(format!("{name}={}", encoded(rng, value.as_bytes(), b"", probability)));
         }
-        let path = encoded(dice, &self.path, b"/", share);
-        Sent { method: self.method.clone(), path, query: pairs.join("&"), headers: self.headers.clone() }
+        let path = encoded(rng, &self.path, b"/", probability);
+        TestRequest {
+            method: self.method.clone(),
+            path,
+            query: pairs.join("&"),
+            headers: self.headers.clone(),
+        }
     }
 
-    /// As it may arrive: encoded where it need not be, parameters in another order, spaces anywhere.
-    fn sent(&self, dice: &mut StdRng) -> Sent {
-        let mut turned = self.clone();
-        let by = dice.random_range(0..=turned.parameters.len());
-        turned.parameters.rotate_left(by);
-        let mut sent = turned.written(dice, 0.1);
-        if dice.random_bool(0.5) {
-            sent.query = sent.query.replace("%20", "+");
+    /// An equivalent request with unnecessary escapes, reordered parameters and extra spaces.
+    fn encode_noncanonical(&self, rng: &mut StdRng) -> TestRequest {
+        let mut rotated = self.clone();
+        let rotation = rng.random_range(0..=rotated.parameters.len());
+        rotated.parameters.rotate_left(rotation);
+        let mut request = rotated.encode(rng, 0.1);
+        if rng.random_bool(0.5) {
+            request.query = request.query.replace("%20", "+");
         }
-        for (name, value) in &mut sent.headers {
+        for (name, value) in &mut request.headers {
             if name != "authorization" {
                 *value = format!("  {} ", value.replace(' ', "   "));
             }
-            if dice.random_bool(0.5) {
+            if rng.random_bool(0.5) {
                 *name = name.to_uppercase();
             }
         }
-        sent
+        request
     }
 
-    /// Has AWS's signer sign it.
-    fn sign(&mut self, dice: &mut StdRng, way: Way) {
-        let aws = Aws::new(dice.random_bool(0.2).then(|| name(dice, "token")));
-        if way == Way::Link {
-            let life = Duration::from_secs(dice.random_range(1..=604_800));
-            let sent = self.written(dice, 0.0);
-            self.parameters.extend(aws.sign_query(&sent, life));
+    /// Signs the request with AWS's signer.
+    fn sign(&mut self, rng: &mut StdRng, mode: SigningMode) {
+        let aws = Aws::new(rng.random_bool(0.2).then(|| name(rng, "token")));
+        if mode == SigningMode::Presigned {
+            let lifetime = Duration::from_secs(rng.random_range(1..=604_800));
+            let request = self.encode(rng, 0.0);
+            self.parameters.extend(aws.sign_query(&request, lifetime));
             return;
         }
-        let chunks = matches!(way, Way::Chunks | Way::ChunksAndTrailer | Way::UnsignedChunks);
+        let chunks =
+            matches!(mode, SigningMode::Chunks | SigningMode::ChunksAndTrailer | SigningMode::UnsignedChunks);
         if chunks {
             self.headers.push(("x-amz-decoded-content-length".to_owned(), self.data.len().to_string()));
         }
-        if chunks && way != Way::Chunks {
+        if chunks && mode != SigningMode::Chunks {
             self.headers.push(("x-amz-trailer".to_owned(), Algorithm::Sha256.header().to_owned()));
         }
         let hash = Digest::of(&self.data).to_string();
-        let mut sent = self.written(dice, 0.0);
-        let declared = match way {
-            Way::Whole => hash.as_str(),
-            Way::Chunks => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
-            Way::ChunksAndTrailer => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
-            Way::UnsignedChunks => "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
-            Way::Link | Way::Unsigned => "UNSIGNED-PAYLOAD",
+        let mut request = self.encode(rng, 0.0);
+        let declared = match mode {
+            SigningMode::Hashed => hash.as_str(),
+            SigningMode::Chunks => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD",
+            SigningMode::ChunksAndTrailer => "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER",
+            SigningMode::UnsignedChunks => "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+            SigningMode::Presigned | SigningMode::Unsigned => "UNSIGNED-PAYLOAD",
         };
-        aws.sign_headers(&mut sent, declared);
+        aws.sign_headers(&mut request, declared);
         if chunks {
-            self.body = self.framed(dice, way, &aws, signature(&sent));
+            self.body = self.framed(rng, mode, &aws, signature(&request));
         }
-        self.headers = sent.headers;
+        self.headers = request.headers;
     }
 
-    fn framed(&self, dice: &mut StdRng, way: Way, aws: &Aws, seed: &str) -> Vec<u8> {
-        let chunks: Vec<&[u8]> = self.data.chunks(dice.random_range(1..200)).collect();
-        // Any value will do: whoever reads the data compares it.
+    fn framed(&self, rng: &mut StdRng, mode: SigningMode, aws: &Aws, seed: &str) -> Vec<u8> {
+        let chunks: Vec<&[u8]> = self.data.chunks(rng.random_range(1..200)).collect();
+        // Any value works, because the crate leaves the comparison to its caller.
         let trailer = (Algorithm::Sha256.header(), "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=".to_owned());
-        if way != Way::UnsignedChunks {
-            let trailers = if way == Way::Chunks { vec![] } else { vec![trailer] };
+        if mode != SigningMode::UnsignedChunks {
+            let trailers = if mode == SigningMode::Chunks { vec![] } else { vec![trailer] };
             return aws.chunks(seed, &chunks, &trailers).concat();
         }
         let mut body = Vec::new();
@@ -204,30 +216,31 @@ impl Meant {
         body
     }
 
-    /// Whether there was something to change.
-    fn change(&mut self, dice: &mut StdRng, way: Way, change: &str) -> bool {
+    /// Applies one of [`CHANGES`]. Returns false if it does not apply to this request.
+    fn change(&mut self, rng: &mut StdRng, mode: SigningMode, change: &str) -> bool {
         match change {
             "method" => self.method = if self.method == "GET" { "PUT" } else { "GET" }.to_owned(),
             "path" => {
-                let at = dice.random_range(0..=self.path.len());
-                self.path.insert(at, *b"/.a".choose(dice).unwrap());
+                let index = rng.random_range(0..=self.path.len());
+                self.path.insert(index, *b"/.a".choose(rng).unwrap());
             }
-            "bit of the path" => return flip(dice, &mut self.path),
-            "parameter" => self.parameters.push((name(dice, "q"), text(dice, 3))),
-            "value" => return lengthen(dice, &mut self.parameters),
-            "header" => return lengthen(dice, &mut self.headers),
-            "new header" => self.headers.push((name(dice, "x-amz-"), value(dice))),
+            "bit of the path" => return flip(rng, &mut self.path),
+            "parameter" => self.parameters.push((name(rng, "q"), text(rng, 3))),
+            "value" => return lengthen(rng, &mut self.parameters),
+            "header" => return lengthen(rng, &mut self.headers),
+            "new header" => self.headers.push((name(rng, "x-amz-"), value(rng))),
             "no header" => {
-                let at = dice.random_range(0..self.headers.len());
-                // Without this one, nobody signed the request.
-                if self.headers[at].0 == "authorization" {
+                let index = rng.random_range(0..self.headers.len());
+                // Without this header, the request would be a valid anonymous one.
+                if self.headers[index].0 == "authorization" {
                     return false;
                 }
-                self.headers.remove(at);
+                self.headers.remove(index);
             }
             _ => {
-                let signed = matches!(way, Way::Whole | Way::Chunks | Way::ChunksAndTrailer);
-                return signed && flip(dice, &mut self.body);
+                let signed =
+                    matches!(mode, SigningMode::Hashed | SigningMode::Chunks | SigningMode::ChunksAndTrailer);
+                return signed && flip(rng, &mut self.body);
             }
         }
         true
@@ -235,45 +248,48 @@ impl Meant {
 }
 
 /// Changes one bit.
-fn flip(dice: &mut StdRng, bytes: &mut [u8]) -> bool {
+fn flip(rng: &mut StdRng, bytes: &mut [u8]) -> bool {
     let Some(last) = bytes.len().checked_sub(1) else { return false };
-    bytes[dice.random_range(0..=last)] ^= 1 << dice.random_range(0..8);
+    bytes[rng.random_range(0..=last)] ^= 1 << rng.random_range(0..8);
     true
 }
 
 /// Makes one of the values longer.
-fn lengthen(dice: &mut StdRng, pairs: &mut [(String, String)]) -> bool {
+fn lengthen(rng: &mut StdRng, pairs: &mut [(String, String)]) -> bool {
     let Some(last) = pairs.len().checked_sub(1) else { return false };
-    pairs[dice.random_range(0..=last)].1.push('0');
+    pairs[rng.random_range(0..=last)].1.push('0');
     true
 }
 
 fn case(seed: u64) {
-    let dice = &mut StdRng::seed_from_u64(seed);
-    let way = *WAYS.choose(dice).unwrap();
-    let mut meant = Meant::random(dice);
-    meant.sign(dice, way);
-    let piece_bytes = dice.random_range(1..400);
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let mode = *SIGNING_MODES.choose(rng).unwrap();
+    let mut original = LogicalRequest::random(rng);
+    original.sign(rng, mode);
+    let piece_bytes = rng.random_range(1..400);
 
-    let sent = meant.sent(dice);
-    let intact = receive(&sent, may_24(), &meant.body, piece_bytes);
-    let right = intact.as_ref().is_ok_and(|(data, _)| *data == meant.data);
-    assert!(right, "seed {seed}, {way:?}: {intact:?}\n{sent:?}\n{meant:?}");
+    let request = original.encode_noncanonical(rng);
+    let intact = receive(&request, may_24(), &original.body, piece_bytes);
+    let is_accepted = intact.as_ref().is_ok_and(|(data, _)| *data == original.data);
+    assert!(is_accepted, "seed {seed}, {mode:?}: {intact:?}\n{request:?}\n{original:?}");
 
-    let mut other = meant.clone();
-    let mut change = *CHANGES.choose(dice).unwrap();
-    while !other.change(dice, way, change) {
-        change = *CHANGES.choose(dice).unwrap();
+    let mut tampered = original.clone();
+    let mut change = *CHANGES.choose(rng).unwrap();
+    while !tampered.change(rng, mode, change) {
+        change = *CHANGES.choose(rng).unwrap();
     }
-    let sent = other.sent(dice);
-    let changed = receive(&sent, may_24(), &other.body, piece_bytes);
-    // Between the chunks are bits that mean nothing, such as the case of a size's digits.
-    let nothing = change == "payload" && changed.as_ref().ok() == intact.as_ref().ok();
-    assert!(changed.is_err() || nothing, "seed {seed}, {way:?}, {change}: {changed:?}\n{sent:?}\n{meant:?}");
+    let request = tampered.encode_noncanonical(rng);
+    let tampered_result = receive(&request, may_24(), &tampered.body, piece_bytes);
+    // Some bits of the framing are insignificant, such as the case of a chunk size's digits.
+    let is_harmless = change == "payload" && tampered_result.as_ref().ok() == intact.as_ref().ok();
+    assert!(
+        tampered_result.is_err() || is_harmless,
+        "seed {seed}, {mode:?}, {change}: {tampered_result:?}\n{request:?}\n{original:?}"
+    );
 }
 
 #[test]
-fn what_aws_signs_is_accepted_and_refused_after_any_change() {
+fn aws_signed_requests_verify_unless_tampered() {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let cases = number("LIGHTNINGSTOR_SIGV4_CASES").unwrap_or(CASES);
     let seed = number("LIGHTNINGSTOR_SIGV4_SEED").unwrap_or(SEED);

@@ -1,4 +1,4 @@
-//! Requests as texts, and a server that knows one key.
+//! Test helpers: requests parsed from text, and a verifier that knows one access key.
 
 use lightningstor_sigv4::{
     AuthError, Body, BodyError, Caller, Code, Endpoint, Received, Request, Signer, SigningKey, authenticate,
@@ -19,19 +19,19 @@ pub(crate) fn endpoint() -> Endpoint {
 }
 
 pub(crate) fn key(access_key: &str, scope: &lightningstor_sigv4::Scope) -> SigningKey {
-    SigningKey::derive(if access_key == ACCESS_KEY { SECRET_KEY } else { "somebody else's" }, scope)
+    SigningKey::derive(if access_key == ACCESS_KEY { SECRET_KEY } else { "another secret" }, scope)
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct TestRequest {
     pub(crate) method: String,
     pub(crate) path: String,
     pub(crate) query: String,
     pub(crate) headers: Vec<(String, String)>,
 }
 
-impl Sent {
-    /// `GET /path?query`, and then a line for each header.
+impl TestRequest {
+    /// Parses `GET /path?query`, followed by one line per header.
     pub(crate) fn parse(text: &str) -> Self {
         let mut lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let (method, target) = lines.next().unwrap().split_once(' ').unwrap();
@@ -41,22 +41,23 @@ impl Sent {
         Self { method: method.to_owned(), path: path.to_owned(), query: query.to_owned(), headers }
     }
 
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&Request<'_>) -> T) -> T {
+    pub(crate) fn with_request<T>(&self, read: impl FnOnce(&Request<'_>) -> T) -> T {
         let headers: Vec<_> =
             self.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
         read(&Request { method: &self.method, path: &self.path, query: &self.query, headers: &headers })
     }
 
-    /// Signed by the crate's own signer, in the header.
+    /// Adds an `Authorization` header, using this crate's signer.
     pub(crate) fn signed(mut self, payload: &str) -> Self {
-        let added = self.read(|request| signer(&endpoint()).sign_headers(request, payload)).unwrap();
+        let added = self.with_request(|request| signer(&endpoint()).sign_headers(request, payload)).unwrap();
         self.headers.extend(added.into_iter().map(|(name, value)| (name.to_owned(), value)));
         self
     }
 
-    /// Signed by the crate's own signer, as a link.
-    pub(crate) fn presigned(mut self, life_s: u32) -> Self {
-        self.query = self.read(|request| signer(&endpoint()).sign_query(request, life_s)).unwrap();
+    /// Presigns the request with this crate's signer.
+    pub(crate) fn presigned(mut self, lifetime_s: u32) -> Self {
+        self.query =
+            self.with_request(|request| signer(&endpoint()).sign_query(request, lifetime_s)).unwrap();
         self
     }
 
@@ -69,42 +70,42 @@ pub(crate) fn signer(endpoint: &Endpoint) -> Signer<'_> {
     Signer { access_key: ACCESS_KEY, secret_key: SECRET_KEY, session_token: None, endpoint, now: may_24() }
 }
 
-/// Why a request was refused.
+/// An authentication or payload error.
 #[derive(Debug)]
-pub(crate) struct Refused {
+pub(crate) struct Rejection {
     pub(crate) code: Code,
-    #[expect(dead_code, reason = "it is printed where a test fails")]
+    #[expect(dead_code, reason = "only printed when a test fails")]
     pub(crate) text: String,
 }
 
-impl From<AuthError> for Refused {
+impl From<AuthError> for Rejection {
     fn from(error: AuthError) -> Self {
         Self { code: error.code(), text: error.to_string() }
     }
 }
 
-impl From<BodyError> for Refused {
+impl From<BodyError> for Rejection {
     fn from(error: BodyError) -> Self {
         Self { code: error.code(), text: error.to_string() }
     }
 }
 
-/// Who sent it, and a reader for their payload.
-pub(crate) fn check(sent: &Sent, now: OffsetDateTime) -> Result<Body, Refused> {
-    sent.read(|request| match authenticate(request, &endpoint(), now)? {
+/// Authenticates a request and returns its payload decoder.
+pub(crate) fn check(test_request: &TestRequest, now: OffsetDateTime) -> Result<Body, Rejection> {
+    test_request.with_request(|request| match authenticate(request, &endpoint(), now)? {
         Caller::Anonymous(_, body) => Ok(body),
         Caller::Signed(claim) => Ok(claim.verify(&key(claim.access_key(), claim.scope()))?),
     })
 }
 
-/// Everything that a server does with a request, whose body arrives in pieces of this size.
+/// Authenticates a request and decodes its body, which is fed in pieces of `piece_bytes`.
 pub(crate) fn receive(
-    sent: &Sent,
+    test_request: &TestRequest,
     now: OffsetDateTime,
     body: &[u8],
     piece_bytes: usize,
-) -> Result<(Vec<u8>, Received), Refused> {
-    let mut reader = check(sent, now)?;
+) -> Result<(Vec<u8>, Received), Rejection> {
+    let mut reader = check(test_request, now)?;
     let mut data = Vec::new();
     for mut piece in body.chunks(piece_bytes) {
         while let Some(part) = reader.decode(&mut piece)? {
