@@ -7,29 +7,29 @@ use crate::{
     rules::{Ejection, Monitor},
 };
 
-/// A member that nobody has checked yet is the default.
+/// A member's health. The default is unchecked.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// What checks say: unchecked, up or down.
-    checks: State,
-    /// Checks in a row that say the contrary.
-    contrary: u32,
+    /// The state according to active checks: unchecked, up or down.
+    check_state: State,
+    /// The number of consecutive results that contradict `check_state`.
+    opposing_results: u32,
     /// When the next check is due, if the member is checked.
     pub(crate) check_at: Option<Duration>,
     is_ejected: bool,
-    /// When the last ejection ends, or has ended.
+    /// The end of the current or most recent ejection.
     ejected_until: Duration,
-    /// How many there were in short order.
+    /// The number of recent ejections, which determines the backoff.
     ejections: u32,
-    /// What went wrong last.
+    /// The most recent failure.
     pub(crate) reason: String,
 }
 
 impl Default for Health {
     fn default() -> Self {
         Self {
-            checks: State::Unchecked,
-            contrary: 0,
+            check_state: State::Unchecked,
+            opposing_results: 0,
             check_at: None,
             is_ejected: false,
             ejected_until: Duration::ZERO,
@@ -40,63 +40,68 @@ impl Default for Health {
 }
 
 impl Health {
-    /// Failing checks count for more than failing requests.
+    /// `Down` takes precedence over `Ejected`.
     pub(crate) fn state(&self) -> State {
-        if self.is_ejected && self.checks != State::Down { State::Ejected } else { self.checks }
+        if self.is_ejected && self.check_state != State::Down { State::Ejected } else { self.check_state }
     }
 
-    /// A check has ended: the member is well, or a reason why not. The first check decides alone.
-    pub(crate) fn checked(&mut self, monitor: &Monitor, seen: Result<(), String>) {
-        let (says, needed) = match seen {
+    /// Applies the result of a check. The first result sets the state regardless of `rise` and `fall`.
+    pub(crate) fn record_check(&mut self, monitor: &Monitor, result: Result<(), String>) {
+        let (observed, threshold) = match result {
             Ok(()) => (State::Up, monitor.rise),
             Err(reason) => {
                 self.reason = reason;
                 (State::Down, monitor.fall)
             }
         };
-        if says == self.checks {
-            self.contrary = 0;
+        if observed == self.check_state {
+            self.opposing_results = 0;
             return;
         }
-        self.contrary += 1;
-        if self.contrary >= needed || self.checks == State::Unchecked {
-            (self.checks, self.contrary) = (says, 0);
+        self.opposing_results += 1;
+        if self.opposing_results >= threshold || self.check_state == State::Unchecked {
+            self.check_state = observed;
+            self.opposing_results = 0;
         }
     }
 
-    /// Whether the last check has failed and it takes more of them until the member is down.
-    pub(crate) fn may_fall(&self) -> bool {
-        self.checks == State::Up && self.contrary > 0
+    /// Whether the member is up but failed its last check.
+    pub(crate) fn is_falling(&self) -> bool {
+        self.check_state == State::Up && self.opposing_results > 0
     }
 
-    /// The member is not checked any more, and what checks have said is forgotten.
-    pub(crate) fn uncheck(&mut self) {
-        (self.checks, self.contrary, self.check_at) = (State::Unchecked, 0, None);
+    /// Stops checking the member and discards earlier results.
+    pub(crate) fn stop_checks(&mut self) {
+        self.check_state = State::Unchecked;
+        self.opposing_results = 0;
+        self.check_at = None;
     }
 
-    /// Leaves the member out for a while.
+    /// Ejects the member, with exponential backoff.
     pub(crate) fn eject(&mut self, now: Duration, rules: &Ejection, reason: String) {
         if now.saturating_sub(self.ejected_until) >= rules.time_max {
             self.ejections = 0;
         }
         let time = rules.time.saturating_mul(2_u32.saturating_pow(self.ejections)).min(rules.time_max);
         self.ejections += 1;
-        (self.is_ejected, self.ejected_until, self.reason) = (true, now + time, reason);
+        self.is_ejected = true;
+        self.ejected_until = now + time;
+        self.reason = reason;
     }
 
-    /// Ends the ejection if its time is over, and says whether it did.
+    /// Ends the ejection if it has expired. Returns whether it did.
     pub(crate) fn readmit(&mut self, now: Duration) -> bool {
-        let is_over = self.is_ejected && self.ejected_until <= now;
-        self.is_ejected &= !is_over;
-        is_over
+        let has_expired = self.is_ejected && self.ejected_until <= now;
+        self.is_ejected &= !has_expired;
+        has_expired
     }
 
     pub(crate) fn is_ejected(&self) -> bool {
         self.is_ejected
     }
 
-    /// When something is to be done about it.
-    pub(crate) fn dates(&self) -> impl Iterator<Item = Duration> {
+    /// The times of the next check and of the ejection's end.
+    pub(crate) fn deadlines(&self) -> impl Iterator<Item = Duration> {
         [self.check_at, self.is_ejected.then_some(self.ejected_until)].into_iter().flatten()
     }
 }
@@ -106,39 +111,49 @@ mod tests {
     use super::*;
     use crate::random::{Random, below};
 
-    /// What checks say after the last of `seen`, found by looking back instead of counting.
-    fn expected(monitor: &Monitor, seen: &[bool]) -> Option<bool> {
-        let (mut is_up, mut since) = (*seen.first()?, 1);
-        for end in 1..=seen.len() {
-            let needed = if is_up { monitor.fall } else { monitor.rise } as usize;
-            if seen[since..end].ends_with(&vec![!is_up; needed]) {
-                (is_up, since) = (!is_up, end);
+    /// A reference model: whether the member is up after `results`, computed from the history instead of a
+    /// counter.
+    fn expected(monitor: &Monitor, results: &[bool]) -> Option<bool> {
+        let mut is_up = *results.first()?;
+        let mut since = 1;
+        for end in 1..=results.len() {
+            let threshold = if is_up { monitor.fall } else { monitor.rise } as usize;
+            if results[since..end].ends_with(&vec![!is_up; threshold]) {
+                is_up = !is_up;
+                since = end;
             }
         }
         Some(is_up)
     }
 
     #[test]
-    fn it_takes_as_many_checks_in_a_row_as_the_rules_say() {
+    fn state_changes_after_rise_or_fall_consecutive_checks() {
         for seed in 0..200 {
             let mut random = Random::new(seed);
-            let [rise, fall, luck] = [(); 3].map(|()| [1, 2, 3, 4][below(random.draw(), 4)]);
+            let mut draw = || [1_u32, 2, 3, 4][below(random.draw(), 4)];
+            let rise = draw();
+            let fall = draw();
+            let success_fifths = draw();
             let monitor = Monitor { rise, fall, ..Monitor::default() };
             let mut health = Health::default();
-            let mut seen = Vec::new();
+            let mut results = Vec::new();
             for _ in 0..60 {
-                seen.push(random.draw() % 5 < luck.into());
-                let last = seen[seen.len() - 1];
-                health.checked(&monitor, if last { Ok(()) } else { Err("refused".to_owned()) });
+                results.push(random.draw() % 5 < success_fifths.into());
+                let last = results[results.len() - 1];
+                health.record_check(&monitor, if last { Ok(()) } else { Err("refused".to_owned()) });
                 let expected =
-                    expected(&monitor, &seen).map(|is_up| if is_up { State::Up } else { State::Down });
-                assert_eq!(Some(health.state()), expected, "seed {seed}: rise {rise}, fall {fall}, {seen:?}");
+                    expected(&monitor, &results).map(|is_up| if is_up { State::Up } else { State::Down });
+                assert_eq!(
+                    Some(health.state()),
+                    expected,
+                    "seed {seed}: rise {rise}, fall {fall}, {results:?}"
+                );
             }
         }
     }
 
     #[test]
-    fn ejections_grow_longer_and_are_forgotten() {
+    fn ejection_backoff_doubles_and_resets() {
         let second = Duration::from_secs(1);
         let rules = Ejection { time: second, time_max: second * 5, ..Ejection::default() };
         let mut health = Health::default();
@@ -158,11 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_down_does_not_return_with_the_end_of_its_ejection() {
-        let (now, rules) = (Duration::from_secs(1), Ejection::default());
+    fn down_member_stays_down_after_ejection_expires() {
+        let now = Duration::from_secs(1);
+        let rules = Ejection::default();
         let mut health = Health::default();
         health.eject(now, &rules, "reset".to_owned());
-        health.checked(&Monitor::default(), Err("refused".to_owned()));
+        health.record_check(&Monitor::default(), Err("refused".to_owned()));
         assert_eq!((health.state(), health.reason.as_str()), (State::Down, "refused"));
         assert!(health.readmit(now + rules.time));
         assert_eq!(health.state(), State::Down);

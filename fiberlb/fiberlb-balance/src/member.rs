@@ -1,4 +1,4 @@
-//! A member: what workers and the checker tell each other of it, without locks.
+//! A pool member, and the lock-free state that workers and the health checker share.
 
 use std::{
     ops::Deref,
@@ -10,16 +10,16 @@ use std::{
 
 use crate::stats::Stats;
 
-/// A server that answers a pool's requests.
+/// A backend server of a pool.
 ///
-/// While its pool changes, it stays the same object, and so keeps its health and what it is busy with.
+/// The same object is reused when the pool is replaced, so it keeps its health and load.
 #[derive(Debug)]
 pub struct Member<T> {
-    /// A UUID as `Uuid::as_u128` gives it. Members have their turns in the order of their ids.
+    /// The member's UUID, from `Uuid::as_u128`. The rotation is in ID order.
     pub id: u128,
-    /// What the user of this crate needs to know of it, such as its address.
+    /// The caller's data about the member, such as its address.
     pub target: T,
-    /// Its traffic so far.
+    /// Traffic counters.
     pub stats: Stats,
     load: AtomicU32,
     failures: AtomicU32,
@@ -30,26 +30,26 @@ pub struct Member<T> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum State {
-    /// No check has ended yet, or there is no monitor.
+    /// No check has completed yet, or the pool has no monitor.
     Unchecked,
     /// Its checks succeed.
     Up,
     /// Its checks fail.
     Down,
-    /// It is left out for a while, because requests failed.
+    /// It is temporarily ejected because requests failed.
     Ejected,
-    /// Its weight is 0: it ends what it has begun.
+    /// Its weight is 0, so it only finishes existing work.
     Drained,
-    /// Its records say that it is not to be used.
+    /// It is administratively disabled.
     Disabled,
 }
 
-/// One thing that a member is busy with, a request or a connection. It counts for as long as it lives.
+/// Counts one request or connection towards a member's load until dropped.
 #[derive(Debug)]
-pub struct Work<T>(Arc<Member<T>>);
+pub struct LoadGuard<T>(Arc<Member<T>>);
 
 impl<T> Member<T> {
-    /// A member that was not checked yet and is busy with nothing.
+    /// Creates an unchecked, idle member.
     pub fn new(id: u128, target: T) -> Self {
         Self {
             id,
@@ -61,47 +61,48 @@ impl<T> Member<T> {
         }
     }
 
-    /// To be called before a request is sent or a connection made, and kept until it has ended.
-    #[must_use = "it counts for as long as it lives"]
-    pub fn begin(self: &Arc<Self>) -> Work<T> {
+    /// Call this before sending a request or opening a connection, and hold the guard until that ends.
+    #[must_use = "the load is only counted while the guard is held"]
+    pub fn begin(self: &Arc<Self>) -> LoadGuard<T> {
         self.load.fetch_add(1, Relaxed);
         self.stats.requests.fetch_add(1, Relaxed);
-        Work(Arc::clone(self))
+        LoadGuard(Arc::clone(self))
     }
 
-    /// With how many things all workers together keep it busy.
+    /// The number of active requests and connections, across all workers.
     pub fn load(&self) -> u32 {
         self.load.load(Relaxed)
     }
 
-    /// Whether its checks fail. Who is bound to a member for long may want to leave it then.
+    /// Whether the member fails its health checks. Long-lived flows can use this to move to another member.
     pub fn is_down(&self) -> bool {
         self.state() == State::Down
     }
 
-    /// What the checker found; never [`State::Drained`] or [`State::Disabled`], which its pool knows.
+    /// The state that the checker set. Never [`State::Drained`] or [`State::Disabled`], which come from the
+    /// pool's configuration.
     pub(crate) fn state(&self) -> State {
         let states = [State::Unchecked, State::Up, State::Down, State::Ejected];
         let number = usize::from(self.state.load(Relaxed));
         states.get(number).copied().unwrap_or(State::Unchecked)
     }
 
-    /// For the checker alone.
+    /// Only the checker calls this.
     pub(crate) fn set_state(&self, state: State) {
         self.state.store(state as u8, Relaxed);
     }
 
-    /// Requests in a row that failed.
+    /// The number of consecutive failed requests.
     pub(crate) fn failures(&self) -> u32 {
         self.failures.load(Relaxed)
     }
 
-    /// A request failed; returns how many in a row.
+    /// Counts a failed request, and returns the number of consecutive failures.
     pub(crate) fn count_failure(&self) -> u32 {
         self.failures.fetch_add(1, Relaxed).wrapping_add(1)
     }
 
-    /// Writes only when there is something new: all workers read what lies beside it.
+    /// Skips redundant writes, because all workers read this cache line.
     pub(crate) fn set_failures(&self, failures: u32) {
         if self.failures() != failures {
             self.failures.store(failures, Relaxed);
@@ -109,7 +110,7 @@ impl<T> Member<T> {
     }
 }
 
-impl<T> Deref for Work<T> {
+impl<T> Deref for LoadGuard<T> {
     type Target = Arc<Member<T>>;
 
     fn deref(&self) -> &Self::Target {
@@ -117,7 +118,7 @@ impl<T> Deref for Work<T> {
     }
 }
 
-impl<T> Drop for Work<T> {
+impl<T> Drop for LoadGuard<T> {
     fn drop(&mut self) {
         self.0.load.fetch_sub(1, Relaxed);
     }

@@ -1,4 +1,4 @@
-//! A pool: its members as its records have them, and what workers ask and tell it.
+//! A pool's configured members, and the reporting of request outcomes.
 
 use std::sync::Arc;
 
@@ -7,39 +7,39 @@ use arc_swap::ArcSwap;
 use crate::{
     maglev::Table,
     member::{Member, State},
-    roster::{Roster, takers},
+    roster::{Roster, candidates_by_tier},
     rules::{Algorithm, Rules},
 };
 
-/// Members that share the requests of a listener.
+/// The members that share a listener's requests.
 ///
-/// Only the health of members changes in it, and that is the [`Checker`](crate::Checker)'s to say. When the records change, another pool
-/// is made with the same [`Member`]s.
+/// A pool is immutable except for member health, which the [`Checker`](crate::Checker) updates. A
+/// configuration change creates a new pool that reuses the same [`Member`]s.
 #[derive(Debug)]
 pub struct Pool<T> {
     pub(crate) rules: Rules,
-    /// In the order of the members' ids.
-    pub(crate) seats: Box<[Seat<T>]>,
-    /// For algorithms by address; like the wheels of the roster, first without the backups and then for them.
+    /// Sorted by member ID.
+    pub(crate) slots: Box<[MemberSlot<T>]>,
+    /// The Maglev tables for source address hashing: primary members first, then backups.
     pub(crate) tables: [Table; 2],
     pub(crate) roster: ArcSwap<Roster>,
 }
 
-/// A member's seat in a pool: what the pool's records say of it.
+/// A member together with its configuration in a pool.
 #[derive(Debug)]
-pub struct Seat<T> {
-    /// Who sits there.
+pub struct MemberSlot<T> {
+    /// The member.
     pub member: Arc<Member<T>>,
-    /// How much it gets, compared with others; Octavia has 0 to 256. With 0 it gets no new requests.
+    /// The member's relative share of traffic (0 to 256 in Octavia). With 0, it gets no new requests.
     pub weight: u16,
-    /// It gets requests only when there is no other member to take them.
+    /// A backup only gets requests when no primary member is available.
     pub is_backup: bool,
-    /// Octavia's `admin_state_up`. Otherwise it gets no requests and no checks.
+    /// Octavia's `admin_state_up`. A disabled member gets no requests and no health checks.
     pub is_enabled: bool,
 }
 
-impl<T> Seat<T> {
-    /// A seat with weight 1.
+impl<T> MemberSlot<T> {
+    /// An enabled primary member with weight 1.
     pub fn new(member: Arc<Member<T>>) -> Self {
         Self { member, weight: 1, is_backup: false, is_enabled: true }
     }
@@ -54,47 +54,50 @@ impl<T> Seat<T> {
 }
 
 impl<T> Pool<T> {
-    /// A pool of these members. If two have the same id, the first one counts.
+    /// Creates a pool. Of members with the same ID, only the first is kept.
     ///
-    /// A member that is in the pool already should be that pool's [`member`](Self::member) again, and not a new one.
-    pub fn new(rules: Rules, seats: impl IntoIterator<Item = Seat<T>>) -> Self {
-        let mut seats: Vec<Seat<T>> = seats.into_iter().collect();
-        seats.sort_by_key(|seat| seat.member.id);
-        seats.dedup_by_key(|seat| seat.member.id);
+    /// When replacing a pool, reuse its existing [`member`](Self::member) objects instead of creating new
+    /// ones.
+    pub fn new(rules: Rules, slots: impl IntoIterator<Item = MemberSlot<T>>) -> Self {
+        let mut slots: Vec<MemberSlot<T>> = slots.into_iter().collect();
+        slots.sort_by_key(|slot| slot.member.id);
+        slots.dedup_by_key(|slot| slot.member.id);
         let tables = match rules.algorithm {
-            Algorithm::SourceIp | Algorithm::SourceIpPort => takers(&seats).map(|takers| Table::new(&takers)),
+            Algorithm::SourceIp | Algorithm::SourceIpPort => {
+                candidates_by_tier(&slots).map(|tier| Table::new(&tier))
+            }
             _ => Default::default(),
         };
-        let roster = ArcSwap::from_pointee(Roster::new(&seats, &rules));
-        Self { rules, seats: seats.into(), tables, roster }
+        let roster = ArcSwap::from_pointee(Roster::new(&slots, &rules));
+        Self { rules, slots: slots.into(), tables, roster }
     }
 
     /// The member with this id.
     pub fn member(&self, id: u128) -> Option<&Arc<Member<T>>> {
-        self.position(id).map(|position| &self.seats[position].member)
+        self.position(id).map(|position| &self.slots[position].member)
     }
 
     pub(crate) fn position(&self, id: u128) -> Option<usize> {
-        self.seats.binary_search_by_key(&id, |seat| seat.member.id).ok()
+        self.slots.binary_search_by_key(&id, |slot| slot.member.id).ok()
     }
 
-    /// A member has answered a request, with whatever status.
+    /// Records that a member responded, with any status. This resets its failure count.
     pub fn answered(&self, member: &Member<T>) {
         member.set_failures(0);
     }
 
-    /// A member could not be connected to, or has not answered a request. If this returns true, [`Checker::failing`] is to be called:
-    /// as many requests failed in a row as the rules allow.
+    /// Records that a connection to a member failed or that it did not respond. Returns true when the
+    /// consecutive failures reach the ejection threshold; the caller must then call [`Checker::failing`].
     ///
     /// [`Checker::failing`]: crate::Checker::failing
-    #[must_use = "the checker leaves out members that fail"]
+    #[must_use = "if true, call `Checker::failing` to eject the member"]
     pub fn failed(&self, member: &Member<T>) -> bool {
         let failures = member.count_failure();
         self.rules.ejection.as_ref().is_some_and(|ejection| failures.is_multiple_of(ejection.failures.max(1)))
     }
 
-    /// Tells the workers what the members' states are now.
+    /// Publishes the members' current states to the workers.
     pub(crate) fn publish(&self) {
-        self.roster.store(Arc::new(Roster::new(&self.seats, &self.rules)));
+        self.roster.store(Arc::new(Roster::new(&self.slots, &self.rules)));
     }
 }

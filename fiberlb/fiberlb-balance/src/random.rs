@@ -1,14 +1,14 @@
-//! Numbers without a pattern, made of numbers that have one.
+//! Hash functions and a seeded pseudorandom number generator.
 //!
-//! Machines compute their tables each on its own, and while they are upgraded with two versions of this code. Their tables must be
-//! alike, so [`mix`], [`hash`] and [`below`] never change.
+//! Each node computes its own Maglev tables, and nodes run different releases during an upgrade. The tables
+//! must be identical, so [`mix`], [`hash`] and [`below`] must never change.
 
 use std::time::Duration;
 
-/// 2^64 over the golden ratio. Its multiples, modulo 2^64, are spread evenly, however many of them are taken.
+/// 2^64 divided by the golden ratio. Any number of its multiples are evenly spread modulo 2^64.
 pub(crate) const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// A number of which every bit depends on every bit of the given one (the last step of SplitMix64: Steele and others, 2014).
+/// The SplitMix64 finalizer (Steele et al., 2014). Every output bit depends on every input bit.
 #[inline]
 pub(crate) fn mix(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -16,20 +16,21 @@ pub(crate) fn mix(number: u64) -> u64 {
     number ^ (number >> 31)
 }
 
-/// The hash of an id or an address. Each salt makes another one.
+/// Hashes an ID or an address. Each salt gives a different hash function.
 #[inline]
 pub(crate) fn hash(number: u128, salt: u64) -> u64 {
-    let (high, low) = ((number >> 64) as u64, (number & 0xffff_ffff_ffff_ffff) as u64);
+    let high = (number >> 64) as u64;
+    let low = (number & 0xffff_ffff_ffff_ffff) as u64;
     mix(mix(high.wrapping_add(salt.wrapping_mul(GOLDEN))) ^ low)
 }
 
-/// Brings a random number below `end`, which itself is below 2^32. Of the number it uses the upper half.
+/// Maps the upper 32 bits of `random` to `0..end`. `end` must be less than 2^32.
 #[inline]
 pub(crate) fn below(random: u64, end: usize) -> usize {
     (((random >> 32) * end as u64) >> 32) as usize
 }
 
-/// Random numbers that follow from a seed.
+/// A SplitMix64 generator.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(u64);
 
@@ -44,8 +45,8 @@ impl Random {
         mix(self.0)
     }
 
-    /// From nothing up to nearly all of `whole`.
-    pub(crate) fn part(&mut self, whole: Duration) -> Duration {
+    /// A random duration in `0..whole`.
+    pub(crate) fn duration_below(&mut self, whole: Duration) -> Duration {
         whole / 65_536 * (self.draw() % 65_536) as u32
     }
 }

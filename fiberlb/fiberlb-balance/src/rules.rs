@@ -5,14 +5,15 @@ use std::time::Duration;
 /// How a pool is balanced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
-    /// Who gets the next request.
+    /// The member selection algorithm.
     pub algorithm: Algorithm,
-    /// How members are checked. Without it nobody is down.
+    /// Active health checks. Without them, no member is ever marked down.
     pub monitor: Option<Monitor>,
-    /// How members are left out whose requests fail. Without it none is.
+    /// Passive ejection of members whose requests fail. `None` disables it.
     pub ejection: Option<Ejection>,
-    /// When fewer percent of the members are up, and no backup is, requests go to all of them: a part that gets through is better than
-    /// none, and the few would not bear what was meant for all. With 0 there is no answer to a request for which nobody is up.
+    /// If less than this percentage of members is up and no backup is up, the pool fails open and sends
+    /// requests to all members. Partial service is better than none, and the few healthy members could not
+    /// carry the full load. With 0, the pool fails closed: requests fail if no member is up.
     pub up_percent_min: u8,
 }
 
@@ -27,30 +28,31 @@ impl Default for Rules {
     }
 }
 
-/// Who gets the next request. All but [`SourceIp`](Self::SourceIp) and [`SourceIpPort`](Self::SourceIpPort) go by weight at every
-/// request, these two over all clients together.
+/// A member selection algorithm. [`SourceIp`](Self::SourceIp) and [`SourceIpPort`](Self::SourceIpPort) apply
+/// weights across the set of clients. The others apply them per request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Algorithm {
-    /// Octavia's `ROUND_ROBIN`: one after the other. Those with more weight have their turn more often, at even distances.
+    /// Octavia's `ROUND_ROBIN`: weighted round robin, with each member's turns evenly spaced.
     RoundRobin,
-    /// Octavia's `LEAST_CONNECTIONS`: the one that is busy with the least for its weight. Of more than 16 members, the best of four.
+    /// Octavia's `LEAST_CONNECTIONS`: the member with the lowest load relative to its weight. With more than
+    /// 16 members, the best of four samples.
     LeastConnections,
     /// Octavia's `SOURCE_IP`: all requests from an address go to the same member.
     SourceIp,
-    /// Octavia's `SOURCE_IP_PORT`: all requests of a connection go to the same member, on whichever machine they arrive.
+    /// Octavia's `SOURCE_IP_PORT`: all requests of a connection go to the same member, on every node.
     SourceIpPort,
-    /// Of two members that are drawn at random, the one that is busy with less for its weight.
+    /// Power of two choices: of two random members, the one with the lower load relative to its weight.
     TwoRandom,
 }
 
-/// How members are checked.
+/// Settings for active health checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Monitor {
-    /// From one check of a member to the next; Octavia's `delay`. At least 10 ms.
+    /// The time between two checks of a member (Octavia's `delay`). At least 10 ms.
     pub interval: Duration,
-    /// Checks in a row that succeed until a member that is down is up again; Octavia's `max_retries`.
+    /// The consecutive successful checks needed to mark a member up (Octavia's `max_retries`).
     pub rise: u32,
-    /// Checks in a row that fail until a member that is up is down; Octavia's `max_retries_down`.
+    /// The consecutive failed checks needed to mark a member down (Octavia's `max_retries_down`).
     pub fall: u32,
 }
 
@@ -60,16 +62,17 @@ impl Default for Monitor {
     }
 }
 
-/// How members are left out for a while whose requests fail.
+/// Settings for temporarily ejecting members whose requests fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ejection {
-    /// Requests in a row that fail until a member is left out.
+    /// The number of consecutive failed requests that ejects a member.
     pub failures: u32,
-    /// How long the first time. Each further time is twice as long as the last one.
+    /// The duration of the first ejection. It doubles with each further one.
     pub time: Duration,
-    /// How long at most. After as long a time without an ejection, the next one is a first one again.
+    /// The maximum duration of an ejection. The backoff resets after this much time without one.
     pub time_max: Duration,
-    /// Percent of the members that may be left out at once. One always may, but never the last one that is up.
+    /// The maximum percentage of members that are ejected at once. One ejection is always allowed, except of
+    /// the last healthy member.
     pub percent_max: u8,
 }
 

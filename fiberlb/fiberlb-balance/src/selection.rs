@@ -14,25 +14,26 @@ use crate::{
     wheel::{Cursor, Wheel},
 };
 
-/// Turns that are taken until one is that of a member which was not tried yet.
-const TURNS: usize = 8;
+/// The number of round robin steps in search of an untried member, before falling back to a scan.
+const ROUND_ROBIN_STEPS_MAX: usize = 8;
 
-/// Members of a pool that are all compared to find the least busy one. With more of them, [`DRAWN`] are.
-const COMPARED: usize = 16;
+/// Up to this many members, least-connections compares all of them. Larger pools are sampled (see
+/// [`SAMPLE_SIZE`]).
+const FULL_SCAN_MEMBERS_MAX: usize = 16;
 
-/// Members at random that are compared with the one whose turn it is.
-const DRAWN: usize = 3;
+/// The number of random members that are compared with the next one in the rotation.
+const SAMPLE_SIZE: usize = 3;
 
-/// Where a worker is in a pool's round, and its random numbers. Each worker has one for each pool, and goes on with it when the pool is
-/// replaced.
+/// A worker's round robin position and random number generator. Each worker has one per pool, and keeps it
+/// when the pool is replaced.
 #[derive(Debug)]
 pub struct SelectionState {
     cursors: [Cursor; 2],
     random: Random,
 }
 
-/// Among whom to choose, and for whom.
-struct Choice<'a, T> {
+/// The inputs of one selection.
+struct Selector<'a, T> {
     pool: &'a Pool<T>,
     roster: &'a Roster,
     client: SocketAddr,
@@ -40,9 +41,9 @@ struct Choice<'a, T> {
 }
 
 impl<T> Pool<T> {
-    /// The turn of a new worker. Workers whose seeds follow each other begin at different members; a good seed is a random number of the
-    /// process plus the worker's own number.
-    pub fn turn(&self, seed: u64) -> SelectionState {
+    /// Creates the selection state for a new worker. Consecutive seeds start at different members, so a good
+    /// seed is a per-process random number plus the worker's index.
+    pub fn selection_state(&self, seed: u64) -> SelectionState {
         let roster = self.roster.load();
         let start = seed.wrapping_mul(GOLDEN);
         SelectionState {
@@ -51,65 +52,70 @@ impl<T> Pool<T> {
         }
     }
 
-    /// The member that gets the next request of a client. None of those with the ids in `tried` is chosen, to which this request was sent
-    /// before.
+    /// Selects the member for a client's next request, excluding the IDs in `tried`, which this request was
+    /// already sent to.
     ///
-    /// There is none when all that get requests were tried, or nobody gets any.
+    /// Returns `None` if no member is eligible or all eligible members were tried.
     pub fn choose(
         &self,
-        turn: &mut SelectionState,
+        state: &mut SelectionState,
         client: SocketAddr,
         tried: &[u128],
     ) -> Option<&Arc<Member<T>>> {
         let roster = self.roster.load();
-        let choice = Choice { pool: self, roster: &roster, client, tried };
-        let position = choice.among(0, turn).or_else(|| choice.among(1, turn))?;
-        Some(&self.seats[position].member)
+        let selector = Selector { pool: self, roster: &roster, client, tried };
+        let position = selector.select_in_tier(0, state).or_else(|| selector.select_in_tier(1, state))?;
+        Some(&self.slots[position].member)
     }
 }
 
-impl<T> Choice<'_, T> {
-    /// Chooses among those that are no backups (0), or among the backups (1).
-    fn among(&self, tier: usize, turn: &mut SelectionState) -> Option<usize> {
-        let (wheel, cursor, random) = (&self.roster.wheels[tier], &mut turn.cursors[tier], &mut turn.random);
+impl<T> Selector<'_, T> {
+    /// Selects from tier 0 (primaries) or tier 1 (backups).
+    fn select_in_tier(&self, tier: usize, state: &mut SelectionState) -> Option<usize> {
+        let wheel = &self.roster.wheels[tier];
+        let cursor = &mut state.cursors[tier];
+        let random = &mut state.random;
         if wheel.len() == 0 {
             return None;
         }
-        let chosen = match self.pool.rules.algorithm {
-            Algorithm::RoundRobin => self.first((0..TURNS).filter_map(|_| wheel.turn(cursor))),
+        let selected = match self.pool.rules.algorithm {
+            Algorithm::RoundRobin => {
+                self.first_untried((0..ROUND_ROBIN_STEPS_MAX).filter_map(|_| wheel.next_member(cursor)))
+            }
             Algorithm::LeastConnections => self.least_connections(wheel, cursor, random),
             Algorithm::TwoRandom => self.least_busy(wheel.draw_two(random).into_iter().flatten()),
             Algorithm::SourceIp => return self.by_address(tier, 0),
             Algorithm::SourceIpPort => return self.by_address(tier, self.client.port()),
         };
-        chosen.or_else(|| self.first(wheel.all(random.draw())))
+        selected.or_else(|| self.first_untried(wheel.all(random.draw())))
     }
 
-    fn first(&self, mut members: impl Iterator<Item = usize>) -> Option<usize> {
-        members.find(|position| self.is_new(*position))
+    fn first_untried(&self, mut members: impl Iterator<Item = usize>) -> Option<usize> {
+        members.find(|position| self.is_untried(*position))
     }
 
-    fn is_new(&self, position: usize) -> bool {
-        !self.tried.iter().any(|id| *id == self.pool.seats[position].member.id)
+    fn is_untried(&self, position: usize) -> bool {
+        !self.tried.iter().any(|id| *id == self.pool.slots[position].member.id)
     }
 
-    /// Among equals it is the one whose turn it is, so that members with nothing to do take turns by weight.
+    /// Ties go to the next member in the rotation, so that idle members get weighted round robin.
     fn least_connections(&self, wheel: &Wheel, cursor: &mut Cursor, random: &mut Random) -> Option<usize> {
-        let next = wheel.turn(cursor).into_iter();
-        if wheel.len() <= COMPARED {
+        let next = wheel.next_member(cursor).into_iter();
+        if wheel.len() <= FULL_SCAN_MEMBERS_MAX {
             self.least_busy(next.chain(wheel.all(0)))
         } else {
-            self.least_busy(next.chain((0..DRAWN).filter_map(|_| wheel.draw(random))))
+            self.least_busy(next.chain((0..SAMPLE_SIZE).filter_map(|_| wheel.draw(random))))
         }
     }
 
-    /// The one that is busy with the least for its weight; among equals the first.
+    /// The untried member with the lowest load relative to its weight. The first one wins a tie.
     fn least_busy(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
         let mut least = None;
-        // With `Iterator::min_by` it takes five times as long wherever the compiler does not inline that.
-        for position in members.filter(|position| self.is_new(*position)) {
-            let seat = &self.pool.seats[position];
-            let (load, weight) = (u64::from(seat.member.load()), u64::from(seat.weight));
+        // `Iterator::min_by` is five times slower when the compiler does not inline it.
+        for position in members.filter(|position| self.is_untried(*position)) {
+            let slot = &self.pool.slots[position];
+            let load = u64::from(slot.member.load());
+            let weight = u64::from(slot.weight);
             if least.is_none_or(|(_, other, other_weight)| load * other_weight < other * weight) {
                 least = Some((position, load, weight));
             }
@@ -117,15 +123,16 @@ impl<T> Choice<'_, T> {
         least.map(|(position, ..)| position)
     }
 
-    /// The one to whom the client's address belongs, or whoever stands in for it.
+    /// The member that the client's address hashes to, or its first available fallback.
     fn by_address(&self, tier: usize, port: u16) -> Option<usize> {
         let client = hash(bits(self.client.ip()), port.into());
-        let members = self.pool.tables[tier].members(client).filter(|position| self.roster.takes[*position]);
-        self.first(members.chain(self.roster.wheels[tier].all(client)))
+        let members =
+            self.pool.tables[tier].members(client).filter(|position| self.roster.is_eligible[*position]);
+        self.first_untried(members.chain(self.roster.wheels[tier].all(client)))
     }
 }
 
-/// The same for an IPv4 address in IPv6's clothes as without them.
+/// The address as an integer. An IPv4-mapped IPv6 address gives the same value as the IPv4 address.
 fn bits(address: IpAddr) -> u128 {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_bits().into(),

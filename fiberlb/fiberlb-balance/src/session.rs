@@ -1,4 +1,4 @@
-//! Clients that come back to the member that knows them.
+//! Session persistence.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use crate::{
 };
 
 impl<T> Pool<T> {
-    /// The member with this id, if it goes on to answer clients that it has answered before. One that is drained does, and one that is down
-    /// does only where nearly all are.
+    /// Returns the member with this ID if it still serves its existing clients. A drained member does. A
+    /// member that is down only does while the pool fails open.
     ///
-    /// As in [`choose`](Self::choose), it is none of those in `tried`.
-    pub fn known(&self, id: u128, tried: &[u128]) -> Option<&Arc<Member<T>>> {
+    /// As in [`choose`](Self::choose), members in `tried` are excluded.
+    pub fn sticky_member(&self, id: u128, tried: &[u128]) -> Option<&Arc<Member<T>>> {
         let position = self.position(id)?;
-        let seat = &self.seats[position];
-        let goes_on = match seat.member.state() {
-            State::Unchecked | State::Up => seat.is_enabled,
-            _ => self.roster.load().takes[position],
+        let slot = &self.slots[position];
+        let is_serving = match slot.member.state() {
+            State::Unchecked | State::Up => slot.is_enabled,
+            _ => self.roster.load().is_eligible[position],
         };
-        (goes_on && !tried.contains(&id)).then_some(&seat.member)
+        (is_serving && !tried.contains(&id)).then_some(&slot.member)
     }
 }

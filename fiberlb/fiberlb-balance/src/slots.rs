@@ -1,34 +1,38 @@
-//! Slot tables.
+//! Exports a pool's Maglev table and eligible members, for data planes that do not call [`Pool::choose`],
+//! such as an eBPF program.
 //!
-//! A pool for whoever chooses members without [`Pool::choose`], such as a program in the kernel: whose each place of Maglev's table is, and who
-//! gets new clients at the moment.
-//!
-//! To choose alike, a place whose member gets none leads on to the next one, as in `maglev`.
+//! To select the same member, such a data plane must probe the next entry when an entry's member is
+//! ineligible, as `maglev` does.
 
 use std::sync::Arc;
 
-use crate::{maglev::Table, member::Member, pool::Pool, roster::takers, rules::Algorithm};
+use crate::{maglev::Table, member::Member, pool::Pool, roster::candidates_by_tier, rules::Algorithm};
 
 impl<T> Pool<T> {
-    /// For each of the 65,537 places its member, as a position among [`members`](Self::members); nothing if there is nobody.
+    /// Returns the 65,537 entries of the Maglev table, as indexes into [`members`](Self::members). Empty if
+    /// there are no candidates.
     ///
-    /// There is one table for the backups and one for the others. It is computed anew each time, which takes some milliseconds.
-    pub fn places(&self, are_backups: bool) -> Box<[u16]> {
-        Table::new(&takers(&self.seats)[usize::from(are_backups)]).into_places()
+    /// Primaries and backups have separate tables. Each call recomputes the table, which takes a few
+    /// milliseconds.
+    pub fn maglev_table(&self, are_backups: bool) -> Box<[u16]> {
+        Table::new(&candidates_by_tier(&self.slots)[usize::from(are_backups)]).into_entries()
     }
 
-    /// All members in the order of their ids, and whether they get new clients now.
+    /// All members in ID order, each with whether it is eligible for new clients.
     pub fn members(&self) -> impl Iterator<Item = (&Arc<Member<T>>, bool)> {
         let roster = self.roster.load_full();
-        self.seats.iter().enumerate().map(move |(position, seat)| (&seat.member, roster.takes[position]))
+        self.slots
+            .iter()
+            .enumerate()
+            .map(move |(position, slot)| (&slot.member, roster.is_eligible[position]))
     }
 
-    /// Whether a client's port does not count, so that all its connections are for one member.
+    /// Whether the hash ignores the client's port, so that all its connections go to one member.
     pub fn is_by_address(&self) -> bool {
         matches!(self.rules.algorithm, Algorithm::SourceIp)
     }
 
-    /// Whether it is the backups' turn, as nobody else gets clients.
+    /// Whether traffic goes to the backups because no primary is eligible.
     pub fn is_on_backups(&self) -> bool {
         self.roster.load().wheels[0].len() == 0
     }

@@ -5,7 +5,8 @@ use std::{
     time::Duration,
 };
 
-/// Upper bounds of the latency buckets. One more bucket holds everything slower. Nodes exchange counts by index, so these never change.
+/// Upper bounds of the latency buckets. One more bucket holds everything slower. Nodes exchange counts by
+/// index, so these never change.
 pub const LATENCY_BOUNDS_US: [u64; 16] = [
     250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
     5_000_000, 10_000_000, 60_000_000,
@@ -61,7 +62,8 @@ pub fn percentile_us(counts: &[u64], percent: u8) -> u64 {
             return lower
                 + u64::try_from(u128::from(upper - lower) * rank / count.max(1)).unwrap_or_default();
         }
-        (rank, lower) = (rank - count, upper);
+        rank -= count;
+        lower = upper;
     }
     lower
 }

@@ -1,150 +1,164 @@
 //! Weighted round robin, at the same cost for ten members as for ten thousand.
 //!
-//! Each member owns a place on a wheel, and all places are equally wide. Who has less weight than that has room for a lodger, a member
-//! with more (Walker's alias method, as built by Vose, 1991). Taking turns is to go from place to place; at a place with a lodger, the
-//! owner's turns are at even distances, as the steps of a line that is drawn with pixels. So no member is ever more than a few turns
-//! ahead, and where all weights are equal, the turns go in plain order.
+//! Each member owns one of the equally sized buckets of a wheel. A member with below-average weight shares
+//! its bucket with a heavier member, the alias (Walker's alias method, in Vose's construction, 1991). The
+//! rotation visits the buckets in order. In a shared bucket, the owner's turns are evenly spaced, as in
+//! Bresenham's line algorithm. No member is therefore ever more than a few turns ahead, and equal weights
+//! give plain round robin.
 //!
-//! A worker remembers only where it is. That it remembers as the id of the member whose place comes next: on a wheel with others, it goes
-//! on from there.
+//! A worker's only state is its cursor. The cursor holds the ID of the next bucket's owner, so the rotation
+//! resumes from there after a membership change.
 
 use crate::random::{GOLDEN, Random, below};
 
-/// A member that gets requests.
+/// A member that can receive requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Taker {
-    /// Where it is in its pool.
+pub(crate) struct Candidate {
+    /// The member's index in its pool.
     pub(crate) position: usize,
     pub(crate) id: u128,
     /// At least 1.
     pub(crate) weight: u16,
 }
 
-/// Places in the order of their owners' ids. Members are given out as their positions in the pool.
+/// The buckets, sorted by owner ID. Methods return members as positions in the pool.
 ///
-/// What each request needs is `#[inline]`: [`Pool::choose`](crate::Pool::choose) is compiled in the crate that calls it.
+/// The per-request methods are `#[inline]` because [`Pool::choose`](crate::Pool::choose) is compiled in the
+/// calling crate.
 #[derive(Debug)]
-pub(crate) struct Wheel(Box<[Place]>);
+pub(crate) struct Wheel(Box<[Bucket]>);
 
 #[derive(Debug)]
-struct Place {
+struct Bucket {
     id: u128,
     owner: usize,
-    /// The owner itself where there is no other.
-    lodger: usize,
-    /// How much of the place its owner has, in 2^-32.
+    /// Equal to `owner` if the bucket is not shared.
+    alias: usize,
+    /// The owner's fraction of the bucket, in units of 2^-32.
     share: u32,
     /// Keeps owners of equal shares from having their turns in the same lap.
     phase: u32,
 }
 
-/// Where on a wheel a worker is.
+/// A worker's position on a wheel.
 #[derive(Debug)]
 pub(crate) struct Cursor {
-    place: usize,
+    bucket: usize,
     lap: u32,
-    next: u128,
+    next_id: u128,
 }
 
 impl Wheel {
-    /// `takers` are in the order of their ids.
-    pub(crate) fn new(takers: &[Taker]) -> Self {
-        let mut places: Vec<Place> = takers.iter().enumerate().map(Place::whole).collect();
-        let count = takers.len() as u64;
-        let total: u64 = takers.iter().map(|taker| u64::from(taker.weight)).sum();
-        // How much room each needs, where `total` is a place.
-        let mut needs: Vec<u64> = takers.iter().map(|taker| u64::from(taker.weight) * count).collect();
-        let (mut light, mut heavy): (Vec<usize>, Vec<usize>) =
-            (0..takers.len()).filter(|index| needs[*index] != total).partition(|index| needs[*index] < total);
-        while let (Some(index), Some(&lodger)) = (light.pop(), heavy.last()) {
-            places[index].lodger = takers[lodger].position;
-            places[index].share = share(needs[index], total);
-            needs[lodger] -= total - needs[index];
-            if needs[lodger] <= total {
+    /// `candidates` must be sorted by ID.
+    pub(crate) fn new(candidates: &[Candidate]) -> Self {
+        let mut buckets: Vec<Bucket> = candidates.iter().enumerate().map(Bucket::unshared).collect();
+        let count = candidates.len() as u64;
+        let total: u64 = candidates.iter().map(|candidate| u64::from(candidate.weight)).sum();
+        // Scale the weights so that one bucket holds `total`.
+        let mut scaled_weights: Vec<u64> =
+            candidates.iter().map(|candidate| u64::from(candidate.weight) * count).collect();
+        let (mut light, mut heavy): (Vec<usize>, Vec<usize>) = (0..candidates.len())
+            .filter(|index| scaled_weights[*index] != total)
+            .partition(|index| scaled_weights[*index] < total);
+        while let (Some(index), Some(&alias)) = (light.pop(), heavy.last()) {
+            buckets[index].alias = candidates[alias].position;
+            buckets[index].share = share(scaled_weights[index], total);
+            scaled_weights[alias] -= total - scaled_weights[index];
+            if scaled_weights[alias] <= total {
                 heavy.pop();
             }
-            if needs[lodger] < total {
-                light.push(lodger);
+            if scaled_weights[alias] < total {
+                light.push(alias);
             }
         }
-        Self(places.into())
+        Self(buckets.into())
     }
 
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whose turn it is. The next turn is at the next place.
+    /// Returns the next member in the rotation and advances the cursor.
     #[inline]
-    pub(crate) fn turn(&self, cursor: &mut Cursor) -> Option<usize> {
+    pub(crate) fn next_member(&self, cursor: &mut Cursor) -> Option<usize> {
         let index = self.find(cursor);
-        let place = self.0.get(index)?;
+        let bucket = self.0.get(index)?;
         let lap = cursor.lap;
         *cursor = match self.0.get(index + 1) {
-            Some(next) => Cursor { place: index + 1, lap, next: next.id },
-            None => Cursor { place: 0, lap: lap.wrapping_add(1), next: self.0[0].id },
+            Some(next) => Cursor { bucket: index + 1, lap, next_id: next.id },
+            None => Cursor { bucket: 0, lap: lap.wrapping_add(1), next_id: self.0[0].id },
         };
-        // The owner's shares add up from lap to lap. Whenever they reach a whole, the turn is the owner's.
-        let sum = lap.wrapping_mul(place.share).wrapping_add(place.phase);
-        Some(if sum.checked_add(place.share).is_none() { place.owner } else { place.lodger })
+        // The owner's share accumulates with each lap. The owner gets the turn whenever the sum overflows.
+        let sum = lap.wrapping_mul(bucket.share).wrapping_add(bucket.phase);
+        Some(if sum.checked_add(bucket.share).is_none() { bucket.owner } else { bucket.alias })
     }
 
-    /// The place of the cursor, or after a change of members, the one that comes next by id.
+    /// The cursor's bucket or, after a membership change, the next bucket in ID order.
     #[inline]
     fn find(&self, cursor: &Cursor) -> usize {
-        match self.0.get(cursor.place) {
-            Some(place) if place.id == cursor.next => cursor.place,
-            _ => self.0.partition_point(|place| place.id < cursor.next) % self.len().max(1),
+        match self.0.get(cursor.bucket) {
+            Some(bucket) if bucket.id == cursor.next_id => cursor.bucket,
+            _ => self.0.partition_point(|bucket| bucket.id < cursor.next_id) % self.len().max(1),
         }
     }
 
-    /// A cursor at the place that `start` says, from 0 for the first to 2^64 for the end.
+    /// A cursor at `start`, a fraction of the wheel in units of 2^-64.
     pub(crate) fn cursor(&self, start: u64) -> Cursor {
-        let place = below(start, self.len());
-        Cursor { place, lap: 0, next: self.0.get(place).map_or(0, |place| place.id) }
+        let bucket = below(start, self.len());
+        Cursor { bucket, lap: 0, next_id: self.0.get(bucket).map_or(0, |bucket| bucket.id) }
     }
 
-    /// A member at random.
+    /// A random member, chosen by weight.
     #[inline]
     pub(crate) fn draw(&self, random: &mut Random) -> Option<usize> {
         let random = random.draw();
-        self.at(below(random, self.len()), random)
+        self.pick_in_bucket(below(random, self.len()), random)
     }
 
-    /// Two members at random, from two places if there are as many.
+    /// Two random members, from different buckets if there are at least two.
     #[inline]
     pub(crate) fn draw_two(&self, random: &mut Random) -> [Option<usize>; 2] {
-        let [first, second] = [random.draw(), random.draw()];
-        let place = below(first, self.len());
+        let first = random.draw();
+        let second = random.draw();
+        let bucket = below(first, self.len());
         let distance = 1 + below(second, self.len().saturating_sub(1));
-        [self.at(place, first), self.at((place + distance) % self.len().max(1), second)]
+        [
+            self.pick_in_bucket(bucket, first),
+            self.pick_in_bucket((bucket + distance) % self.len().max(1), second),
+        ]
     }
 
-    /// The owner of a place or its lodger. Of the random number it uses the lower half, as `below` uses the upper one.
+    /// Picks a bucket's owner or alias. Uses the lower half of `random`, because `below` uses the upper half.
     #[inline]
-    fn at(&self, place: usize, random: u64) -> Option<usize> {
-        let place = self.0.get(place)?;
-        let is_owner = (random & 0xffff_ffff) as u32 <= place.share;
-        Some(if is_owner { place.owner } else { place.lodger })
+    fn pick_in_bucket(&self, bucket: usize, random: u64) -> Option<usize> {
+        let bucket = self.0.get(bucket)?;
+        let is_owner = (random & 0xffff_ffff) as u32 <= bucket.share;
+        Some(if is_owner { bucket.owner } else { bucket.alias })
     }
 
-    /// All members, each once, from the place on that `start` says.
+    /// Every member once, beginning at `start`, a fraction of the wheel in units of 2^-64.
     #[inline]
     pub(crate) fn all(&self, start: u64) -> impl Iterator<Item = usize> {
         let (before, after) = self.0.split_at(below(start, self.len()));
-        after.iter().chain(before).map(|place| place.owner)
+        after.iter().chain(before).map(|bucket| bucket.owner)
     }
 }
 
-impl Place {
-    /// A place without a lodger.
-    fn whole((index, taker): (usize, &Taker)) -> Self {
+impl Bucket {
+    /// A bucket without an alias.
+    fn unshared((index, candidate): (usize, &Candidate)) -> Self {
         let phase = ((index as u64).wrapping_mul(GOLDEN) >> 32) as u32;
-        Self { id: taker.id, owner: taker.position, lodger: taker.position, share: u32::MAX, phase }
+        Self {
+            id: candidate.id,
+            owner: candidate.position,
+            alias: candidate.position,
+            share: u32::MAX,
+            phase,
+        }
     }
 }
 
-/// A part of a whole, in 2^-32.
+/// `part / whole`, in units of 2^-32.
 fn share(part: u64, whole: u64) -> u32 {
     u32::try_from((u128::from(part) << 32) / u128::from(whole)).unwrap_or(u32::MAX)
 }
@@ -154,10 +168,13 @@ mod tests {
     use super::*;
 
     fn wheel(weights: &[u16]) -> Wheel {
-        let takers = weights.iter().enumerate();
-        let takers =
-            takers.map(|(position, weight)| Taker { position, id: position as u128, weight: *weight });
-        Wheel::new(&takers.collect::<Vec<_>>())
+        let candidates = weights.iter().enumerate();
+        let candidates = candidates.map(|(position, weight)| Candidate {
+            position,
+            id: position as u128,
+            weight: *weight,
+        });
+        Wheel::new(&candidates.collect::<Vec<_>>())
     }
 
     fn weights(random: &mut Random) -> Vec<u16> {
@@ -166,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_are_at_even_distances() {
+    fn turns_are_evenly_spaced() {
         for (weights, expected) in [
             (&[1][..], "AAAA"),
             (&[1, 1, 1], "ABCABCABC"),
@@ -178,14 +195,14 @@ mod tests {
         ] {
             let wheel = wheel(weights);
             let mut cursor = wheel.cursor(0);
-            let turns = expected.chars().map(|_| wheel.turn(&mut cursor).unwrap());
+            let turns = expected.chars().map(|_| wheel.next_member(&mut cursor).unwrap());
             let turns: String = turns.map(|position| ["A", "B", "C"][position]).collect();
             assert_eq!(turns, expected, "{weights:?}");
         }
     }
 
     #[test]
-    fn nobody_is_ever_many_turns_ahead_or_behind() {
+    fn turn_counts_stay_close_to_weights() {
         for seed in 0..50 {
             let mut random = Random::new(seed);
             let weights = weights(&mut random);
@@ -194,10 +211,13 @@ mod tests {
             let mut cursor = wheel.cursor(random.draw());
             let mut counts = vec![0_u32; weights.len()];
             for turns in 1..=2_000_u32 {
-                counts[wheel.turn(&mut cursor).unwrap()] += 1;
+                counts[wheel.next_member(&mut cursor).unwrap()] += 1;
                 for (count, weight) in counts.iter().zip(&weights).filter(|_| turns.is_multiple_of(50)) {
-                    let due = f64::from(turns) * f64::from(*weight) / total;
-                    assert!((f64::from(*count) - due).abs() < 8.0, "seed {seed}: {count} instead of {due}");
+                    let expected = f64::from(turns) * f64::from(*weight) / total;
+                    assert!(
+                        (f64::from(*count) - expected).abs() < 8.0,
+                        "seed {seed}: {count} instead of {expected}"
+                    );
                 }
             }
         }
@@ -213,14 +233,18 @@ mod tests {
         let mut counts = vec![0_u32; weights.len()];
         (0..draws).for_each(|_| counts[wheel.draw(&mut random).unwrap()] += 1);
         for (count, weight) in counts.iter().zip(&weights) {
-            let due = f64::from(draws) * f64::from(*weight) / total;
-            assert!((f64::from(*count) - due).abs() < 5.0 * due.sqrt() + 1.0, "{count} instead of {due}");
+            let expected = f64::from(draws) * f64::from(*weight) / total;
+            assert!(
+                (f64::from(*count) - expected).abs() < 5.0 * expected.sqrt() + 1.0,
+                "{count} instead of {expected}"
+            );
         }
     }
 
     #[test]
-    fn two_of_equals_are_never_the_same() {
-        let (wheel, mut random) = (wheel(&[1; 5]), Random::new(1));
+    fn draw_two_is_distinct_for_equal_weights() {
+        let wheel = wheel(&[1; 5]);
+        let mut random = Random::new(1);
         assert!((0..200).map(|_| wheel.draw_two(&mut random)).all(|[one, other]| one != other));
     }
 }

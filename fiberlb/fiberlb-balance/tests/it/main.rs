@@ -1,4 +1,4 @@
-//! Pools as workers and the thread of the checks use them.
+//! Tests pools through the API that workers and the health check thread use.
 #![expect(
     clippy::unwrap_used,
     clippy::cast_possible_truncation,

@@ -1,9 +1,9 @@
 //! Random numbers from a seed that a failing test prints.
 
-/// Each number follows from the last one (Marsaglia's xorshift).
-pub(crate) struct Numbers(u64);
+/// Marsaglia's xorshift generator.
+pub(crate) struct XorShift(u64);
 
-impl Numbers {
+impl XorShift {
     pub(crate) fn new(seed: u64) -> Self {
         Self((seed + 1).wrapping_mul(0x2545_f491_4f6c_dd1d))
     }

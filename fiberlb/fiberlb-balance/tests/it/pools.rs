@@ -1,8 +1,8 @@
-//! Pools whose members have the ids 1, 2, 3 …, and what tests do with them.
+//! Test helpers for pools with the member IDs 1, 2, 3 and so on.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use fiberlb_balance::{Algorithm, Checker, Member, Monitor, Pool, Rules, Seat, SelectionState};
+use fiberlb_balance::{Algorithm, Checker, Member, MemberSlot, Monitor, Pool, Rules, SelectionState};
 
 pub(crate) const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::RoundRobin,
@@ -12,25 +12,29 @@ pub(crate) const ALGORITHMS: [Algorithm; 5] = [
     Algorithm::SourceIpPort,
 ];
 
-/// One check decides.
+/// Rules under which a single check changes a member's state.
 pub(crate) fn rules(algorithm: Algorithm) -> Rules {
     let monitor = Monitor { rise: 1, fall: 1, ..Monitor::default() };
     Rules { algorithm, monitor: Some(monitor), ..Rules::default() }
 }
 
-pub(crate) fn seats(weights: &[u16]) -> Vec<Seat<()>> {
+pub(crate) fn weighted_slots(weights: &[u16]) -> Vec<MemberSlot<()>> {
     let members = (1..).zip(weights);
-    members.map(|(id, weight)| Seat { weight: *weight, ..Seat::new(Arc::new(Member::new(id, ()))) }).collect()
+    members
+        .map(|(id, weight)| MemberSlot { weight: *weight, ..MemberSlot::new(Arc::new(Member::new(id, ()))) })
+        .collect()
 }
 
 pub(crate) fn pool(algorithm: Algorithm, weights: &[u16]) -> Arc<Pool<()>> {
-    Arc::new(Pool::new(rules(algorithm), seats(weights)))
+    Arc::new(Pool::new(rules(algorithm), weighted_slots(weights)))
 }
 
-/// Seats of the same members in a pool that comes after this one.
-pub(crate) fn seats_of(pool: &Pool<()>, ids: &[u128]) -> Vec<Seat<()>> {
+/// The slots for a replacement pool, reusing the members of `pool` where the IDs match.
+pub(crate) fn reused_slots(pool: &Pool<()>, ids: &[u128]) -> Vec<MemberSlot<()>> {
     ids.iter()
-        .map(|id| Seat::new(pool.member(*id).cloned().unwrap_or_else(|| Arc::new(Member::new(*id, ())))))
+        .map(|id| {
+            MemberSlot::new(pool.member(*id).cloned().unwrap_or_else(|| Arc::new(Member::new(*id, ()))))
+        })
         .collect()
 }
 
@@ -47,7 +51,7 @@ pub(crate) fn client(number: u64) -> SocketAddr {
     ((number as u32).to_be_bytes(), 50_000).into()
 }
 
-/// The ids of the next members.
-pub(crate) fn next(pool: &Pool<()>, turn: &mut SelectionState, count: u64) -> Vec<u128> {
-    (0..count).map(|number| pool.choose(turn, client(number), &[]).unwrap().id).collect()
+/// Selects `count` members and returns their IDs.
+pub(crate) fn select_ids(pool: &Pool<()>, state: &mut SelectionState, count: u64) -> Vec<u128> {
+    (0..count).map(|number| pool.choose(state, client(number), &[]).unwrap().id).collect()
 }

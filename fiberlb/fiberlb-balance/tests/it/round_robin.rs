@@ -1,26 +1,26 @@
-//! Who is next, where addresses do not matter.
+//! The algorithms that do not hash the client's address.
 
 use std::{collections::BTreeMap, thread};
 
-use fiberlb_balance::{Algorithm, Pool, Rules, Seat};
+use fiberlb_balance::{Algorithm, MemberSlot, Pool, Rules};
 
 use crate::{
-    numbers::Numbers,
-    pools::{ALGORITHMS, client, next, pool, seats, seats_of},
+    numbers::XorShift,
+    pools::{ALGORITHMS, client, pool, reused_slots, select_ids, weighted_slots},
 };
 
 #[test]
-fn workers_are_fair_together_and_leave_no_load_behind() {
+fn concurrent_workers_follow_weights_and_release_load() {
     for seed in 0..5 {
-        let mut numbers = Numbers::new(seed);
-        let weights: Vec<u16> = (0..3 + numbers.below(20)).map(|_| 1 + numbers.below(256) as u16).collect();
+        let mut rng = XorShift::new(seed);
+        let weights: Vec<u16> = (0..3 + rng.below(20)).map(|_| 1 + rng.below(256) as u16).collect();
         let pool = pool(Algorithm::RoundRobin, &weights);
         let work = |worker| {
-            let mut turn = pool.turn(worker);
+            let mut state = pool.selection_state(worker);
             let mut counts = BTreeMap::new();
             let mut busy = Vec::new();
             for number in 0..2_000 {
-                let member = pool.choose(&mut turn, client(number), &[]).unwrap();
+                let member = pool.choose(&mut state, client(number), &[]).unwrap();
                 *counts.entry(member.id).or_insert(0) += 1;
                 busy.push(member.begin());
                 busy.truncate(10);
@@ -34,8 +34,8 @@ fn workers_are_fair_together_and_leave_no_load_behind() {
         let total: f64 = weights.iter().copied().map(f64::from).sum();
         for (id, weight) in (1..).zip(&weights) {
             let count: i32 = counts.iter().filter_map(|counts| counts.get(&id)).sum();
-            let due = 8_000.0 * f64::from(*weight) / total;
-            assert!((f64::from(count) - due).abs() < 16.0, "seed {seed}: {count} instead of {due}");
+            let expected = 8_000.0 * f64::from(*weight) / total;
+            assert!((f64::from(count) - expected).abs() < 16.0, "seed {seed}: {count} instead of {expected}");
             assert_eq!(pool.member(id).unwrap().load(), 0);
         }
     }
@@ -44,38 +44,39 @@ fn workers_are_fair_together_and_leave_no_load_behind() {
 #[test]
 fn workers_begin_at_different_members() {
     let pool = pool(Algorithm::RoundRobin, &[1; 8]);
-    let mut first: Vec<u128> = (100..104).flat_map(|worker| next(&pool, &mut pool.turn(worker), 1)).collect();
+    let mut first: Vec<u128> =
+        (100..104).flat_map(|worker| select_ids(&pool, &mut pool.selection_state(worker), 1)).collect();
     first.sort_unstable();
     first.dedup();
     assert!(first.len() >= 3, "{first:?}");
 }
 
 #[test]
-fn turns_go_on_where_they_were_when_the_pool_changes() {
+fn rotation_resumes_after_pool_change() {
     let before = pool(Algorithm::RoundRobin, &[1; 5]);
-    let mut turn = before.turn(0);
-    assert_eq!(next(&before, &mut turn, 7), [1, 2, 3, 4, 5, 1, 2]);
+    let mut state = before.selection_state(0);
+    assert_eq!(select_ids(&before, &mut state, 7), [1, 2, 3, 4, 5, 1, 2]);
     for (ids, expected) in [
         (&[1, 2, 4, 5][..], [4, 5, 1, 2]),
         (&[1, 2, 4, 5, 6], [4, 5, 6, 1]),
         (&[0, 2, 6], [2, 6, 0, 2]),
         (&[1, 2, 3, 4, 5, 6], [6, 1, 2, 3]),
     ] {
-        let pool = Pool::new(Rules::default(), seats_of(&before, ids));
-        assert_eq!(next(&pool, &mut turn, 4), expected, "{ids:?}");
+        let pool = Pool::new(Rules::default(), reused_slots(&before, ids));
+        assert_eq!(select_ids(&pool, &mut state, 4), expected, "{ids:?}");
     }
 }
 
 #[test]
-fn each_attempt_goes_to_another_member_until_all_were_tried() {
+fn retries_visit_each_member_once() {
     for algorithm in ALGORITHMS {
         for weights in [&[1][..], &[1; 7], &[60_000, 1, 1, 1], &[1; 40]] {
-            let mut seats = seats(weights);
-            seats[0].is_backup = weights.len() > 1;
-            let pool = Pool::new(Rules { algorithm, ..Rules::default() }, seats);
-            let mut turn = pool.turn(3);
+            let mut slots = weighted_slots(weights);
+            slots[0].is_backup = weights.len() > 1;
+            let pool = Pool::new(Rules { algorithm, ..Rules::default() }, slots);
+            let mut state = pool.selection_state(3);
             let mut tried = Vec::new();
-            while let Some(member) = pool.choose(&mut turn, client(5), &tried) {
+            while let Some(member) = pool.choose(&mut state, client(5), &tried) {
                 assert!(!tried.contains(&member.id), "{algorithm:?}: {} after {tried:?}", member.id);
                 tried.push(member.id);
             }
@@ -86,41 +87,43 @@ fn each_attempt_goes_to_another_member_until_all_were_tried() {
 }
 
 #[test]
-fn the_least_busy_member_for_its_weight_is_next() {
+fn least_connections_picks_lowest_weighted_load() {
     let pool = pool(Algorithm::LeastConnections, &[1, 1, 2]);
-    let mut turn = pool.turn(0);
-    let [first, second, third] = [1, 2, 3].map(|id| pool.member(id).unwrap());
+    let mut state = pool.selection_state(0);
+    let first = pool.member(1).unwrap();
+    let second = pool.member(2).unwrap();
+    let third = pool.member(3).unwrap();
     let _busy = [first.begin(), first.begin(), second.begin(), third.begin()];
-    assert_eq!(next(&pool, &mut turn, 5), [3; 5]);
+    assert_eq!(select_ids(&pool, &mut state, 5), [3; 5]);
     let busy = [third.begin(), third.begin()];
-    assert_eq!(next(&pool, &mut turn, 5), [2; 5]);
+    assert_eq!(select_ids(&pool, &mut state, 5), [2; 5]);
     drop(busy);
-    assert_eq!(next(&pool, &mut turn, 5), [3; 5]);
+    assert_eq!(select_ids(&pool, &mut state, 5), [3; 5]);
 }
 
 #[test]
 fn idle_members_take_turns() {
     let pool = pool(Algorithm::LeastConnections, &[1; 4]);
-    assert_eq!(next(&pool, &mut pool.turn(0), 6), [1, 2, 3, 4, 1, 2]);
+    assert_eq!(select_ids(&pool, &mut pool.selection_state(0), 6), [1, 2, 3, 4, 1, 2]);
 }
 
 #[test]
 fn load_is_even_in_large_pools() {
     for (algorithm, load_max) in [(Algorithm::LeastConnections, 13), (Algorithm::TwoRandom, 15)] {
         let pool = pool(algorithm, &[1; 300]);
-        let mut turn = pool.turn(0);
+        let mut state = pool.selection_state(0);
         let busy: Vec<_> =
-            (0..3_000).map(|number| pool.choose(&mut turn, client(number), &[]).unwrap().begin()).collect();
+            (0..3_000).map(|number| pool.choose(&mut state, client(number), &[]).unwrap().begin()).collect();
         let highest = busy.iter().map(|work| work.load()).max();
         assert!(highest <= Some(load_max), "{algorithm:?}: {highest:?}, where 10 would be even");
     }
 }
 
 #[test]
-fn of_two_seats_for_one_member_the_first_counts() {
-    let mut seats = seats(&[1, 0]);
-    let member = std::sync::Arc::clone(&seats[1].member);
-    seats.push(Seat::new(member));
-    let pool = Pool::new(Rules::default(), seats);
-    assert_eq!(next(&pool, &mut pool.turn(0), 3), [1; 3]);
+fn first_slot_wins_for_duplicate_member() {
+    let mut slots = weighted_slots(&[1, 0]);
+    let member = std::sync::Arc::clone(&slots[1].member);
+    slots.push(MemberSlot::new(member));
+    let pool = Pool::new(Rules::default(), slots);
+    assert_eq!(select_ids(&pool, &mut pool.selection_state(0), 3), [1; 3]);
 }
