@@ -1,42 +1,42 @@
-//! Session errors. They go on with "the router".
+//! Session errors.
 
 use crate::{family::Family, notification::Notification};
 
-/// Why a session is over.
+/// The reason why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SessionEnd {
-    /// The router has ended it.
+    /// The router sent a NOTIFICATION.
     #[error("{0}")]
     Told(Notification),
-    /// It is not the one that was expected.
+    /// The router is in an unexpected autonomous system.
     #[error("the peer is in AS {found}, expected {expected}")]
     OtherAs {
-        /// Its autonomous system.
+        /// The AS number in the router's OPEN message.
         found: u32,
-        /// The one that was expected.
+        /// The configured AS number.
         expected: u32,
     },
-    /// Its greeting cannot be accepted.
+    /// The router's OPEN message has an unacceptable parameter.
     #[error("{0}")]
     Unacceptable(&'static str),
-    /// It has said nothing for the hold time.
+    /// The hold timer expired, after this many seconds without a message.
     #[error("no message from the peer for {0} s")]
     Silence(u64),
-    /// It has sent what cannot be understood, or what has no place there.
+    /// The router sent a malformed or unexpected message.
     #[error("invalid message from the peer (BGP error {}/{})", _0.code, _0.subcode)]
     Nonsense(Notification),
-    /// The speaker itself has ended it.
+    /// The local speaker closed the session.
     #[error("this node closed the session")]
     Closed,
 }
 
-/// Why a router that listens is not told some addresses.
+/// The reason why an established session cannot advertise an address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum MissingCapability {
-    /// It has not turned them on for this session.
+    /// The router has not enabled the family for this session.
     #[error("the peer does not accept {0} routes from this node")]
     Untaken(Family),
-    /// Packets would not know where to go.
+    /// The speaker has no next hop for the family.
     #[error("this node has no {0} next hop on the peer's network")]
     NoNextHop(Family),
 }

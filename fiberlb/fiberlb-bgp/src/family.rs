@@ -1,10 +1,10 @@
-//! The two kinds of addresses, as BGP numbers them.
+//! Address families and their BGP identifiers.
 
 use std::{fmt, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// A kind of addresses.
+/// An address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Family {
@@ -17,21 +17,21 @@ pub enum Family {
 impl Family {
     pub(crate) const ALL: [Self; 2] = [Self::V4, Self::V6];
 
-    /// That of an address.
+    /// The family of `address`.
     pub fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::V4 } else { Self::V6 }
     }
 
     /// The address family identifier (RFC 4760 §3).
-    pub(crate) fn number(self) -> u16 {
+    pub(crate) fn afi(self) -> u16 {
         match self {
             Self::V4 => 1,
             Self::V6 => 2,
         }
     }
 
-    pub(crate) fn numbered(number: u16) -> Option<Self> {
-        Self::ALL.into_iter().find(|family| family.number() == number)
+    pub(crate) fn from_afi(afi: u16) -> Option<Self> {
+        Self::ALL.into_iter().find(|family| family.afi() == afi)
     }
 }
 

@@ -1,12 +1,13 @@
-//! The last message of a session: why one side ends it (RFC 4271 §4.5 and §6, RFC 4486, RFC 6608).
+//! The NOTIFICATION message, which ends a session and gives the reason (RFC 4271 §4.5 and §6, RFC 4486, RFC
+//! 6608).
 
 use std::fmt;
 
-/// Of the text that an operator may leave for the other side (RFC 8203 §2).
+/// The maximum length of a shutdown communication (RFC 8203 §2).
 const TEXT_BYTES_MAX: usize = 128;
 const CEASE: u8 = 6;
 
-/// Why one side ends a session.
+/// A NOTIFICATION message: the reason why one side ends a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notification {
     pub(crate) code: u8,
@@ -19,15 +20,16 @@ impl Notification {
         Self { code, subcode, data: data.to_vec() }
     }
 
-    /// The speaker ends in order; `why` is for the router's operators, and is cut where it is too long.
-    pub(crate) fn shutdown(why: &str) -> Self {
-        let mut ends = (0..=why.len().min(TEXT_BYTES_MAX)).rev();
-        let text = ends.find_map(|end| why.get(..end)).unwrap_or_default();
+    /// An administrative shutdown. `reason` is for the router's operators, and is truncated if it is too
+    /// long.
+    pub(crate) fn shutdown(reason: &str) -> Self {
+        let mut ends = (0..=reason.len().min(TEXT_BYTES_MAX)).rev();
+        let text = ends.find_map(|end| reason.get(..end)).unwrap_or_default();
         let length = u8::try_from(text.len()).unwrap_or_default();
         Self { code: CEASE, subcode: 2, data: [&[length], text.as_bytes()].concat() }
     }
 
-    /// From the body of a message; `None`: it has none.
+    /// Parses a message body. Returns `None` if it is too short.
     pub(crate) fn read(body: &[u8]) -> Option<Self> {
         let ([code, subcode], data) = body.split_first_chunk::<2>()?;
         Some(Self::new(*code, *subcode, data))
@@ -37,15 +39,15 @@ impl Notification {
         [&[self.code, self.subcode][..], &self.data].concat()
     }
 
-    /// What the operator on the other side has to say.
+    /// The shutdown communication from the peer's operator, if any.
     fn text(&self) -> Option<&str> {
-        let is_for_people = self.code == CEASE && matches!(self.subcode, 2 | 4);
-        let (length, text) = self.data.split_first().filter(|_| is_for_people)?;
+        let may_have_text = self.code == CEASE && matches!(self.subcode, 2 | 4);
+        let (length, text) = self.data.split_first().filter(|_| may_have_text)?;
         let text = std::str::from_utf8(text.get(..usize::from(*length))?).ok()?;
         Some(text).filter(|text| !text.is_empty())
     }
 
-    fn words(&self) -> &'static str {
+    fn description(&self) -> &'static str {
         match (self.code, self.subcode) {
             (1, _) => "the peer reports a message header error",
             (2, 2) => "the peer expects a different AS",
@@ -70,9 +72,9 @@ impl Notification {
 
 impl fmt::Display for Notification {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.words())?;
+        write!(f, "{}", self.description())?;
         if let Some(text) = self.text() {
-            // Whatever a router sends is shown without its control characters.
+            // Debug formatting escapes control characters in the router's text.
             write!(f, ", {text:?}")?;
         }
         write!(f, " (BGP error {}/{})", self.code, self.subcode)
@@ -84,20 +86,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_for_people_arrives_as_it_was_sent() {
-        let sent = Notification::shutdown("FiberLB ends");
-        assert_eq!(sent.body(), b"\x06\x02\x0cFiberLB ends");
-        let read = Notification::read(&sent.body()).unwrap();
-        assert_eq!(read.to_string(), "administrative shutdown by the peer, \"FiberLB ends\" (BGP error 6/2)");
+    fn shutdown_text_round_trips() {
+        let original = Notification::shutdown("FiberLB ends");
+        assert_eq!(original.body(), b"\x06\x02\x0cFiberLB ends");
+        let parsed = Notification::read(&original.body()).unwrap();
+        assert_eq!(
+            parsed.to_string(),
+            "administrative shutdown by the peer, \"FiberLB ends\" (BGP error 6/2)"
+        );
         let long = Notification::shutdown(&"é".repeat(65));
         assert_eq!(long.text(), Some("é".repeat(64).as_str()));
     }
 
     #[test]
-    fn text_that_is_none_is_passed_over() {
+    fn empty_or_malformed_shutdown_text_is_ignored() {
         for data in [&b""[..], b"\0", b"\x05four", b"\x01\xff"] {
-            let shown = Notification::new(6, 2, data).to_string();
-            assert_eq!(shown, "administrative shutdown by the peer (BGP error 6/2)");
+            let rendered = Notification::new(6, 2, data).to_string();
+            assert_eq!(rendered, "administrative shutdown by the peer (BGP error 6/2)");
         }
         assert!(Notification::new(6, 4, b"\x01\x1b").to_string().contains(r#""\u{1b}""#));
         assert!(Notification::read(&[6]).is_none());

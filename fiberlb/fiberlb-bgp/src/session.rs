@@ -18,29 +18,31 @@ use crate::{
     update::{self, ADDRESSES_MAX, Router},
 };
 
-/// How long a router may take for its greeting.
-const GREETED_WITHIN: Duration = Duration::from_secs(30);
-/// Whoever proposes less means that the other side is never taken for dead.
+/// How long to wait for the router's OPEN message.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The only lower value that a peer may propose is 0, which disables failure detection.
 const HOLD_TIME_S_MIN: u16 = 3;
-/// While so much waits to be sent, no more addresses are put into words: they may have changed by then.
+/// No further UPDATEs are encoded while this much output is pending, because the addresses may change before
+/// they are sent.
 const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
-/// Who speaks.
+/// The local speaker's configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Speaker {
-    /// The autonomous system.
+    /// The local AS number.
     pub asn: u32,
-    /// Its number among all speakers of that system, which is written as an address.
+    /// The BGP identifier, which must be unique within the AS.
     pub id: Ipv4Addr,
-    /// Whoever hears nothing for so long takes the other side for dead. The less of both sides counts.
+    /// The proposed hold time, after which a silent peer is considered dead. The lower of the two proposals
+    /// applies.
     pub hold_time_s: u16,
-    /// Where routers send packets for addresses of IPv4: an address of the speaker in their network.
+    /// The next hop for IPv4 routes: the speaker's address on the router's network.
     pub next_hop_v4: Option<Ipv4Addr>,
-    /// The same for IPv6.
+    /// The next hop for IPv6 routes.
     pub next_hop_v6: Option<Ipv6Addr>,
 }
 
-/// What another process needs to know to go on with a session over the same connection.
+/// The state that another process needs to resume a session on the same connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Handover {
     speaker: Speaker,
@@ -50,7 +52,7 @@ pub struct Handover {
     has_four_byte_as: bool,
 }
 
-/// A session with a router. Times are counted from wherever its caller likes.
+/// A session with a router. Times are durations since an epoch of the caller's choice.
 #[derive(Debug)]
 pub struct Session {
     speaker: Speaker,
@@ -58,20 +60,20 @@ pub struct Session {
     stage: Stage,
     link_local: Option<Ipv6Addr>,
     end: Option<SessionEnd>,
-    /// The beginning of the next message.
+    /// A partially received message.
     input: Vec<u8>,
     output: Vec<u8>,
     hold_time_s: u16,
-    /// What the router wants to know of.
+    /// The address families that the router accepts.
     families: BTreeSet<Family>,
     has_four_byte_as: bool,
-    heard: Duration,
-    spoke: Duration,
-    wanted: BTreeSet<IpAddr>,
-    /// What the router knows when it has read everything.
-    told: BTreeSet<IpAddr>,
-    /// What it wants to be told once more. Until then, it goes by what it knows.
-    again: BTreeSet<IpAddr>,
+    last_received_at: Duration,
+    last_keepalive_at: Duration,
+    desired: BTreeSet<IpAddr>,
+    /// The routes that the router will have once it has read all the output.
+    advertised: BTreeSet<IpAddr>,
+    /// Routes to re-advertise after a ROUTE-REFRESH. The router keeps using them in the meantime.
+    pending_refresh: BTreeSet<IpAddr>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,9 +84,9 @@ enum Stage {
 }
 
 impl Session {
-    /// Begins, right after the speaker has connected to a router of this autonomous system.
+    /// Starts a session on a new connection to a router in `router_asn`, and queues the OPEN message.
     pub fn new(speaker: Speaker, router_asn: u32, now: Duration) -> Self {
-        let greeting = Open::new(speaker.asn, speaker.hold_time_s, speaker.id);
+        let open = Open::new(speaker.asn, speaker.hold_time_s, speaker.id);
         Self {
             hold_time_s: speaker.hold_time_s,
             speaker,
@@ -93,38 +95,38 @@ impl Session {
             end: None,
             link_local: None,
             input: Vec::new(),
-            output: message::open(&greeting),
+            output: message::open(&open),
             families: BTreeSet::new(),
             has_four_byte_as: false,
-            heard: now,
-            spoke: now,
-            wanted: BTreeSet::new(),
-            told: BTreeSet::new(),
-            again: BTreeSet::new(),
+            last_received_at: now,
+            last_keepalive_at: now,
+            desired: BTreeSet::new(),
+            advertised: BTreeSet::new(),
+            pending_refresh: BTreeSet::new(),
         }
     }
 
-    /// Goes on where another process has left a session, with addresses of which the router may know. `None`: that was another speaker, or
-    /// another router.
+    /// Resumes a session that another process handed over. `advertised` holds the routes that the router may
+    /// already have. Returns `None` if the handover is for a different speaker configuration or router AS.
     pub fn resume(
         speaker: Speaker,
         router_asn: u32,
-        left: Handover,
-        mut told: BTreeSet<IpAddr>,
+        handover: Handover,
+        mut advertised: BTreeSet<IpAddr>,
         now: Duration,
     ) -> Option<Self> {
-        let Handover { hold_time_s, families, has_four_byte_as, .. } = left;
-        // A router that does not take a kind may end the session when it hears that such an address is gone.
-        told.retain(|address| families.contains(&Family::of(*address)));
-        (left.speaker == speaker && left.router_asn == router_asn).then(|| Self {
+        let Handover { hold_time_s, families, has_four_byte_as, .. } = handover;
+        // A router may close the session if it receives a withdrawal for a family that it has not enabled.
+        advertised.retain(|address| families.contains(&Family::of(*address)));
+        (handover.speaker == speaker && handover.router_asn == router_asn).then(|| Self {
             stage: Stage::Established,
             // The other process may have been silent for a while.
             output: message::keepalive(),
             hold_time_s,
             families,
             has_four_byte_as,
-            wanted: told.clone(),
-            told,
+            desired: advertised.clone(),
+            advertised,
             ..Self::new(speaker, router_asn, now)
         })
     }
@@ -135,10 +137,11 @@ impl Session {
         Self { link_local, ..self }
     }
 
-    /// What another process needs to go on with the session. `None`: nobody can, since something is half said.
+    /// Returns the state that another process needs to resume the session. Returns `None` if the session is
+    /// not established, or has partial input or unsent output.
     pub fn hand_over(&self) -> Option<Handover> {
-        let is_at_rest = self.is_established() && self.input.is_empty() && self.output.is_empty();
-        is_at_rest.then(|| Handover {
+        let is_quiescent = self.is_established() && self.input.is_empty() && self.output.is_empty();
+        is_quiescent.then(|| Handover {
             speaker: self.speaker.clone(),
             router_asn: self.router_asn,
             hold_time_s: self.hold_time_s,
@@ -147,13 +150,13 @@ impl Session {
         })
     }
 
-    /// Has the router know these addresses and no others, as soon as it listens.
+    /// Replaces the set of addresses to advertise. UPDATEs are sent once the session is established.
     pub fn announce(&mut self, addresses: &BTreeSet<IpAddr>) {
-        self.wanted.clone_from(addresses);
-        self.tell();
+        self.desired.clone_from(addresses);
+        self.queue_updates();
     }
 
-    /// Takes what has arrived.
+    /// Processes bytes received from the router.
     pub fn receive(&mut self, data: &[u8], now: Duration) {
         let mut input = mem::take(&mut self.input);
         input.extend_from_slice(data);
@@ -162,86 +165,91 @@ impl Session {
             match Message::read(rest) {
                 Ok(Some((message, bytes))) => {
                     rest = rest.get(bytes..).unwrap_or_default();
-                    self.hear(message, now);
+                    self.handle_message(message, now);
                 }
                 Ok(None) => {
                     self.input = rest.to_vec();
                     break;
                 }
-                Err(refusal) => self.refuse(refusal),
+                Err(notification) => self.reject_message(notification),
             }
         }
-        self.tell();
+        self.queue_updates();
     }
 
-    /// Does what is due by now. What has arrived until then is to be received before.
+    /// Runs the hold and keepalive timers. Pass all pending input to [`receive`](Self::receive) first.
     pub fn tick(&mut self, now: Duration) {
         if self.end.is_some() {
             return;
         }
-        let silence = now.saturating_sub(self.heard);
-        if silence >= self.patience() {
+        let silence = now.saturating_sub(self.last_received_at);
+        if silence >= self.hold_timeout() {
             let notification = Notification::new(4, 0, &[]);
             return self.finish(SessionEnd::Silence(silence.as_secs()), &notification);
         }
-        if self.stage != Stage::OpenSent && now >= self.spoke + self.patience() / 3 {
-            self.spoke = now;
-            // What waits there shows as well that this side lives.
+        if self.stage != Stage::OpenSent && now >= self.last_keepalive_at + self.hold_timeout() / 3 {
+            self.last_keepalive_at = now;
+            // Pending output also resets the peer's hold timer, so it makes a KEEPALIVE unnecessary.
             if self.output.is_empty() {
                 self.output = message::keepalive();
             }
         }
     }
 
-    /// When something is due.
+    /// The deadline for the next [`tick`](Self::tick).
     pub fn due(&self) -> Duration {
-        let silence = self.heard + self.patience();
-        if self.stage == Stage::OpenSent { silence } else { silence.min(self.spoke + self.patience() / 3) }
+        let hold_deadline = self.last_received_at + self.hold_timeout();
+        if self.stage == Stage::OpenSent {
+            hold_deadline
+        } else {
+            hold_deadline.min(self.last_keepalive_at + self.hold_timeout() / 3)
+        }
     }
 
     /// How long the router may be silent.
-    fn patience(&self) -> Duration {
+    fn hold_timeout(&self) -> Duration {
         match self.stage {
-            Stage::OpenSent => GREETED_WITHIN,
+            Stage::OpenSent => OPEN_TIMEOUT,
             _ => Duration::from_secs(self.hold_time_s.into()),
         }
     }
 
-    /// What is to be sent, also when the session is over.
+    /// The bytes to send to the router. An ended session may still have output.
     pub fn output(&self) -> &[u8] {
         &self.output
     }
 
-    /// So much of it was sent.
+    /// Removes `bytes` sent bytes from the output.
     pub fn sent(&mut self, bytes: usize) {
         self.output.drain(..bytes.min(self.output.len()));
-        self.tell();
+        self.queue_updates();
     }
 
-    /// Ends the session in order, and says why. The router sends no more clients from then on.
-    pub fn close(&mut self, why: &str) {
+    /// Closes the session with an administrative shutdown that carries `reason`. The router then stops
+    /// forwarding traffic to this node.
+    pub fn close(&mut self, reason: &str) {
         if self.end.is_none() {
-            self.finish(SessionEnd::Closed, &Notification::shutdown(why));
+            self.finish(SessionEnd::Closed, &Notification::shutdown(reason));
         }
     }
 
-    /// Whether the router listens.
+    /// Whether the session is in the Established state.
     pub fn is_established(&self) -> bool {
         self.stage == Stage::Established && self.end.is_none()
     }
 
-    /// Why the session is over, if it is.
+    /// The reason why the session ended, or `None` while it is alive.
     pub fn end(&self) -> Option<&SessionEnd> {
         self.end.as_ref()
     }
 
-    /// Why a router that listens is not told all addresses, if that is so.
-    pub fn gap(&self) -> Option<MissingCapability> {
-        let is_wanted = |family: &Family| self.wanted.iter().any(|address| Family::of(*address) == *family);
-        Family::ALL.into_iter().filter(is_wanted).find_map(|family| self.gap_of(family))
+    /// The reason why an established session cannot advertise all desired addresses, if any.
+    pub fn missing_capability(&self) -> Option<MissingCapability> {
+        let is_desired = |family: &Family| self.desired.iter().any(|address| Family::of(*address) == *family);
+        Family::ALL.into_iter().filter(is_desired).find_map(|family| self.missing_capability_for(family))
     }
 
-    fn gap_of(&self, family: Family) -> Option<MissingCapability> {
+    fn missing_capability_for(&self, family: Family) -> Option<MissingCapability> {
         let has_next_hop = match family {
             Family::V4 => self.speaker.next_hop_v4.is_some(),
             Family::V6 => self.speaker.next_hop_v6.is_some(),
@@ -252,81 +260,84 @@ impl Session {
         (!has_next_hop).then_some(MissingCapability::NoNextHop(family))
     }
 
-    fn hear(&mut self, message: Message, now: Duration) {
-        self.heard = now;
+    fn handle_message(&mut self, message: Message, now: Duration) {
+        self.last_received_at = now;
         match (self.stage, message) {
-            (_, Message::Notification(why)) => self.end = Some(SessionEnd::Told(why)),
-            (Stage::OpenSent, Message::Open(greeting)) => match self.meet(&greeting) {
+            (_, Message::Notification(reason)) => self.end = Some(SessionEnd::Told(reason)),
+            (Stage::OpenSent, Message::Open(open)) => match self.negotiate(&open) {
                 Ok(()) => {
-                    (self.stage, self.spoke) = (Stage::OpenConfirm, now);
+                    self.stage = Stage::OpenConfirm;
+                    self.last_keepalive_at = now;
                     self.output.extend(message::keepalive());
                 }
                 Err((end, notification)) => self.finish(end, &notification),
             },
             (Stage::OpenConfirm, Message::Keepalive) => self.stage = Stage::Established,
             (Stage::Established, Message::Keepalive | Message::Update) => {}
-            (Stage::Established, Message::RouteRefresh(family)) => self.repeat(family),
-            (Stage::OpenSent, _) => self.refuse(Notification::new(5, 1, &[])),
-            (Stage::OpenConfirm, _) => self.refuse(Notification::new(5, 2, &[])),
-            (Stage::Established, Message::Open(_)) => self.refuse(Notification::new(5, 3, &[])),
+            (Stage::Established, Message::RouteRefresh(family)) => self.schedule_refresh(family),
+            (Stage::OpenSent, _) => self.reject_message(Notification::new(5, 1, &[])),
+            (Stage::OpenConfirm, _) => self.reject_message(Notification::new(5, 2, &[])),
+            (Stage::Established, Message::Open(_)) => self.reject_message(Notification::new(5, 3, &[])),
         }
     }
 
-    /// Learns who the router is, unless it is the wrong one.
-    fn meet(&mut self, greeting: &Open) -> Result<(), (SessionEnd, Notification)> {
-        let refusal = |subcode| Notification::new(2, subcode, &[]);
-        let (found, expected) = (greeting.asn, self.router_asn);
+    /// Validates the router's OPEN message and adopts the negotiated parameters.
+    fn negotiate(&mut self, open: &Open) -> Result<(), (SessionEnd, Notification)> {
+        let open_error = |subcode| Notification::new(2, subcode, &[]);
+        let found = open.asn;
+        let expected = self.router_asn;
         if found != expected {
-            return Err((SessionEnd::OtherAs { found, expected }, refusal(2)));
+            return Err((SessionEnd::OtherAs { found, expected }, open_error(2)));
         }
-        if greeting.id.is_unspecified() || (greeting.id, found) == (self.speaker.id, self.speaker.asn) {
+        if open.id.is_unspecified() || (open.id, found) == (self.speaker.id, self.speaker.asn) {
             return Err((
                 SessionEnd::Unacceptable("the peer's router ID is zero or the same as ours"),
-                refusal(3),
+                open_error(3),
             ));
         }
-        if greeting.hold_time_s < HOLD_TIME_S_MIN {
-            let why = "the peer's hold time is too low to detect a failed node";
-            return Err((SessionEnd::Unacceptable(why), refusal(6)));
+        if open.hold_time_s < HOLD_TIME_S_MIN {
+            let reason = "the peer's hold time is too low to detect a failed node";
+            return Err((SessionEnd::Unacceptable(reason), open_error(6)));
         }
-        self.hold_time_s = self.speaker.hold_time_s.min(greeting.hold_time_s);
-        self.families.clone_from(&greeting.families);
-        self.has_four_byte_as = greeting.has_four_byte_as;
+        self.hold_time_s = self.speaker.hold_time_s.min(open.hold_time_s);
+        self.families.clone_from(&open.families);
+        self.has_four_byte_as = open.has_four_byte_as;
         Ok(())
     }
 
-    /// Tells everything of a kind again.
-    fn repeat(&mut self, family: Option<Family>) {
-        self.again.extend(self.told.iter().filter(|address| Some(Family::of(**address)) == family));
+    /// Schedules all routes of a family for re-advertisement.
+    fn schedule_refresh(&mut self, family: Option<Family>) {
+        self.pending_refresh
+            .extend(self.advertised.iter().filter(|address| Some(Family::of(**address)) == family));
     }
 
-    fn refuse(&mut self, refusal: Notification) {
-        self.finish(SessionEnd::Nonsense(refusal.clone()), &refusal);
+    fn reject_message(&mut self, notification: Notification) {
+        self.finish(SessionEnd::Nonsense(notification.clone()), &notification);
     }
 
-    fn finish(&mut self, end: SessionEnd, last_word: &Notification) {
+    fn finish(&mut self, end: SessionEnd, notification: &Notification) {
         self.end = Some(end);
-        self.output.extend(message::notification(last_word));
+        self.output.extend(message::notification(notification));
     }
 
-    /// Puts into words what the router does not know yet, as far as there is room.
-    fn tell(&mut self) {
+    /// Encodes pending UPDATEs until the output buffer is full.
+    fn queue_updates(&mut self) {
         while self.is_established() && self.output.len() < OUTPUT_BYTES_MAX {
             let Some(update) = self.next_update() else { return };
             self.output.extend(message::update(&update));
         }
     }
 
-    /// First what is not here any more, so that no client is sent in vain.
+    /// Withdrawals go first, so that traffic stops arriving for addresses that this node no longer serves.
     fn next_update(&mut self) -> Option<Vec<u8>> {
         for family in Family::ALL {
-            let lost = self.lost(family);
-            if !lost.is_empty() {
-                for address in &lost {
-                    self.told.remove(address);
-                    self.again.remove(address);
+            let withdrawn = self.pending_withdrawals(family);
+            if !withdrawn.is_empty() {
+                for address in &withdrawn {
+                    self.advertised.remove(address);
+                    self.pending_refresh.remove(address);
                 }
-                return Some(update::withdrawal(family, &lost));
+                return Some(update::withdrawal(family, &withdrawn));
             }
         }
         let router = Router {
@@ -335,14 +346,14 @@ impl Session {
             has_four_byte_as: self.has_four_byte_as,
         };
         for family in Family::ALL {
-            if self.gap_of(family).is_some() {
+            if self.missing_capability_for(family).is_some() {
                 continue;
             }
-            let new = self.new_to_router(family);
-            if let Some(announcement) = update::announcement(&self.speaker, router, &new) {
-                for address in new {
-                    self.told.insert(address);
-                    self.again.remove(&address);
+            let pending = self.pending_announcements(family);
+            if let Some(announcement) = update::announcement(&self.speaker, router, &pending) {
+                for address in pending {
+                    self.advertised.insert(address);
+                    self.pending_refresh.remove(&address);
                 }
                 return Some(announcement);
             }
@@ -350,17 +361,20 @@ impl Session {
         None
     }
 
-    /// Some addresses of a kind that the router knows, and that are not here any more.
-    fn lost(&self, family: Family) -> Vec<IpAddr> {
-        let lost = self.told.difference(&self.wanted).filter(|address| Family::of(**address) == family);
-        lost.take(ADDRESSES_MAX).copied().collect()
+    /// The next batch of addresses that are advertised but no longer desired.
+    fn pending_withdrawals(&self, family: Family) -> Vec<IpAddr> {
+        let withdrawn =
+            self.advertised.difference(&self.desired).filter(|address| Family::of(**address) == family);
+        withdrawn.take(ADDRESSES_MAX).copied().collect()
     }
 
-    /// Some addresses of a kind that the router is still to be told.
-    fn new_to_router(&self, family: Family) -> Vec<IpAddr> {
-        let is_new = |address: &IpAddr| !self.told.contains(address) || self.again.contains(address);
-        let new = self.wanted.iter().filter(|address| Family::of(**address) == family && is_new(address));
-        new.take(ADDRESSES_MAX).copied().collect()
+    /// The next batch of addresses that still need to be advertised.
+    fn pending_announcements(&self, family: Family) -> Vec<IpAddr> {
+        let is_new =
+            |address: &IpAddr| !self.advertised.contains(address) || self.pending_refresh.contains(address);
+        let pending =
+            self.desired.iter().filter(|address| Family::of(**address) == family && is_new(address));
+        pending.take(ADDRESSES_MAX).copied().collect()
     }
 }
 

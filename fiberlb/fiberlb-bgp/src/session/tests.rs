@@ -1,4 +1,4 @@
-//! Sessions with a router that the tests play.
+//! Tests of sessions with a simulated router.
 
 use proptest::{
     collection::{btree_set, vec},
@@ -20,14 +20,14 @@ fn speaker() -> Speaker {
     }
 }
 
-fn greeting() -> Open {
+fn router_open() -> Open {
     Open::new(64_513, 240, Ipv4Addr::new(10, 0, 0, 1))
 }
 
-/// A session in which both sides have greeted each other.
+/// A session that has completed the handshake.
 fn established() -> Session {
     let mut session = Session::new(speaker(), 64_513, NOW);
-    session.receive(&[message::open(&greeting()), message::keepalive()].concat(), NOW);
+    session.receive(&[message::open(&router_open()), message::keepalive()].concat(), NOW);
     session
 }
 
@@ -35,17 +35,17 @@ fn addresses(texts: &[&str]) -> BTreeSet<IpAddr> {
     texts.iter().map(|text| text.parse().unwrap()).collect()
 }
 
-/// What a router makes of all that it is told.
+/// The simulated router's routing table.
 #[derive(Debug, Default)]
 struct Table {
-    /// The beginning of the next message.
+    /// A partially received message.
     input: Vec<u8>,
-    known: BTreeSet<IpAddr>,
-    last: Option<u8>,
+    routes: BTreeSet<IpAddr>,
+    last_message_type: Option<u8>,
 }
 
 impl Table {
-    /// Reads so much of what a session has to say.
+    /// Consumes up to `bytes` of the session's output.
     fn read(&mut self, session: &mut Session, bytes: usize) {
         let bytes = bytes.min(session.output().len());
         self.input.extend(&session.output()[..bytes]);
@@ -57,7 +57,7 @@ impl Table {
                 return;
             }
             let message: Vec<u8> = self.input.drain(..bytes).collect();
-            self.last = Some(message[18]);
+            self.last_message_type = Some(message[18]);
             if message[18] == 2 {
                 self.update(&message[19..]);
             }
@@ -95,88 +95,91 @@ impl Table {
     }
 
     fn learn(&mut self, list: &[u8]) {
-        self.known.extend(listed(list));
+        self.routes.extend(parse_nlri(list));
     }
 
     fn forget(&mut self, list: &[u8]) {
-        let lost = listed(list);
-        self.known.retain(|address| !lost.contains(address));
+        let withdrawn = parse_nlri(list);
+        self.routes.retain(|address| !withdrawn.contains(address));
     }
 }
 
-fn listed(mut list: &[u8]) -> Vec<IpAddr> {
-    let mut found = Vec::new();
+fn parse_nlri(mut list: &[u8]) -> Vec<IpAddr> {
+    let mut parsed = Vec::new();
     while let Some((bits, rest)) = list.split_first() {
-        let (octets, behind) = rest.split_at(usize::from(*bits) / 8);
+        let (octets, tail) = rest.split_at(usize::from(*bits) / 8);
         let ipv4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
-        found.push(ipv4.unwrap_or_else(|_| IpAddr::from(<[u8; 16]>::try_from(octets).unwrap())));
-        list = behind;
+        parsed.push(ipv4.unwrap_or_else(|_| IpAddr::from(<[u8; 16]>::try_from(octets).unwrap())));
+        list = tail;
     }
-    found
+    parsed
 }
 
 #[test]
-fn router_is_told_what_changes_and_nothing_twice() {
-    let (mut session, mut table) = (established(), Table::default());
+fn only_changes_are_advertised() {
+    let mut session = established();
+    let mut table = Table::default();
     session.announce(&addresses(&["192.0.2.1", "2001:db8::1"]));
     table.read_all(&mut session);
-    assert_eq!(table.known, addresses(&["192.0.2.1", "2001:db8::1"]));
+    assert_eq!(table.routes, addresses(&["192.0.2.1", "2001:db8::1"]));
     session.announce(&addresses(&["192.0.2.2", "2001:db8::1"]));
     table.read_all(&mut session);
-    assert_eq!(table.known, addresses(&["192.0.2.2", "2001:db8::1"]));
+    assert_eq!(table.routes, addresses(&["192.0.2.2", "2001:db8::1"]));
     session.announce(&addresses(&["192.0.2.2", "2001:db8::1"]));
-    assert!(session.output().is_empty() && session.gap().is_none());
+    assert!(session.output().is_empty() && session.missing_capability().is_none());
 }
 
 #[test]
-fn router_that_asks_is_told_again() {
+fn route_refresh_readvertises_one_family() {
     let mut session = established();
     session.announce(&addresses(&["192.0.2.1", "2001:db8::1"]));
     Table::default().read_all(&mut session);
     let mut refresh = message::keepalive();
-    (refresh[17], refresh[18]) = (23, 5);
+    refresh[17] = 23;
+    refresh[18] = 5;
     session.receive(&[&refresh[..], &[0, 2, 0, 1]].concat(), NOW);
     let mut table = Table::default();
     table.read_all(&mut session);
-    assert_eq!(table.known, addresses(&["2001:db8::1"]));
+    assert_eq!(table.routes, addresses(&["2001:db8::1"]));
 }
 
 #[test]
-fn addresses_that_a_router_does_not_take_are_a_gap() {
+fn unsupported_family_is_reported_as_missing_capability() {
     let mut session = Session::new(speaker(), 64_513, NOW);
-    let ipv4 = Open { families: [Family::V4].into(), ..greeting() };
+    let ipv4 = Open { families: [Family::V4].into(), ..router_open() };
     session.receive(&[message::open(&ipv4), message::keepalive()].concat(), NOW);
     session.announce(&addresses(&["192.0.2.1", "2001:db8::1"]));
     let mut table = Table::default();
     table.read_all(&mut session);
     assert_eq!(
-        (table.known, session.gap()),
+        (table.routes, session.missing_capability()),
         (addresses(&["192.0.2.1"]), Some(MissingCapability::Untaken(Family::V6)))
     );
     session.speaker.next_hop_v4 = None;
-    assert_eq!(session.gap(), Some(MissingCapability::NoNextHop(Family::V4)));
+    assert_eq!(session.missing_capability(), Some(MissingCapability::NoNextHop(Family::V4)));
 }
 
 #[test]
-fn wrong_router_is_refused_with_the_reason() {
-    let refused = |change: fn(&mut Open)| {
-        let mut greeting = greeting();
-        change(&mut greeting);
+fn unacceptable_open_ends_session_with_reason() {
+    let end_reason = |change: fn(&mut Open)| {
+        let mut open = router_open();
+        change(&mut open);
         let mut session = Session::new(speaker(), 64_513, NOW);
-        session.receive(&message::open(&greeting), NOW);
+        session.receive(&message::open(&open), NOW);
         let mut table = Table::default();
         table.read_all(&mut session);
-        assert_eq!(table.last, Some(3), "it is told");
+        assert_eq!(table.last_message_type, Some(3), "the router should get a NOTIFICATION");
         session.end().unwrap().to_string()
     };
-    assert_eq!(refused(|greeting| greeting.asn = 64_999), "the peer is in AS 64999, expected 64513");
-    assert!(refused(|greeting| greeting.hold_time_s = 0).contains("hold time"));
-    assert!(refused(|greeting| greeting.id = Ipv4Addr::UNSPECIFIED).contains("router ID"));
+    assert_eq!(end_reason(|open| open.asn = 64_999), "the peer is in AS 64999, expected 64513");
+    assert!(end_reason(|open| open.hold_time_s = 0).contains("hold time"));
+    assert!(end_reason(|open| open.id = Ipv4Addr::UNSPECIFIED).contains("router ID"));
 }
 
 #[test]
-fn silent_router_is_given_up_after_the_hold_time() {
-    let (mut session, mut now) = (established(), NOW);
+fn hold_timer_expiry_ends_session() {
+    let mut session = established();
+    let mut now = NOW;
     let mut table = Table::default();
     while session.end().is_none() {
         table.read_all(&mut session);
@@ -184,7 +187,7 @@ fn silent_router_is_given_up_after_the_hold_time() {
         session.tick(now);
     }
     assert_eq!((now - NOW, session.end()), (Duration::from_secs(9), Some(&SessionEnd::Silence(9))));
-    assert_eq!(table.last, Some(4), "this side has shown that it lives");
+    assert_eq!(table.last_message_type, Some(4), "a KEEPALIVE should have been sent");
 
     let mut session = established();
     session.receive(&message::keepalive(), NOW + Duration::from_secs(8));
@@ -193,74 +196,78 @@ fn silent_router_is_given_up_after_the_hold_time() {
 }
 
 #[test]
-fn another_process_goes_on_where_the_old_one_was() {
-    let (mut old, mut table) = (established(), Table::default());
+fn handover_resumes_session() {
+    let mut old = established();
+    let mut table = Table::default();
     old.announce(&addresses(&["192.0.2.1", "192.0.2.2"]));
-    assert_eq!(old.hand_over(), None, "something is still to be sent");
+    assert_eq!(old.hand_over(), None, "output is still pending");
     table.read_all(&mut old);
-    let left = serde_json::to_string(&old.hand_over().unwrap()).unwrap();
-    let left: Handover = serde_json::from_str(&left).unwrap();
-    let told = addresses(&["192.0.2.1", "192.0.2.2"]);
+    let handover = serde_json::to_string(&old.hand_over().unwrap()).unwrap();
+    let handover: Handover = serde_json::from_str(&handover).unwrap();
+    let advertised = addresses(&["192.0.2.1", "192.0.2.2"]);
     let other = Speaker { hold_time_s: 3, ..speaker() };
-    assert!(Session::resume(other, 64_513, left.clone(), told.clone(), NOW).is_none());
-    let mut new = Session::resume(speaker(), 64_513, left, told, NOW).unwrap();
+    assert!(Session::resume(other, 64_513, handover.clone(), advertised.clone(), NOW).is_none());
+    let mut new = Session::resume(speaker(), 64_513, handover, advertised, NOW).unwrap();
     table.read_all(&mut new);
-    assert_eq!(table.known.len(), 2);
+    assert_eq!(table.routes.len(), 2);
     new.announce(&addresses(&["192.0.2.2"]));
     table.read_all(&mut new);
-    assert_eq!(table.known, addresses(&["192.0.2.2"]));
+    assert_eq!(table.routes, addresses(&["192.0.2.2"]));
 }
 
 #[test]
-fn another_process_takes_nothing_back_that_the_router_was_never_told() {
+fn resumed_session_does_not_withdraw_unsupported_family() {
     let mut old = Session::new(speaker(), 64_513, NOW);
-    let ipv4 = Open { families: [Family::V4].into(), ..greeting() };
+    let ipv4 = Open { families: [Family::V4].into(), ..router_open() };
     old.receive(&[message::open(&ipv4), message::keepalive()].concat(), NOW);
     Table::default().read_all(&mut old);
-    let told = addresses(&["192.0.2.1", "2001:db8::1"]);
-    let mut new = Session::resume(speaker(), 64_513, old.hand_over().unwrap(), told, NOW).unwrap();
+    let advertised = addresses(&["192.0.2.1", "2001:db8::1"]);
+    let mut new = Session::resume(speaker(), 64_513, old.hand_over().unwrap(), advertised, NOW).unwrap();
     Table::default().read_all(&mut new);
     new.announce(&addresses(&["192.0.2.1"]));
     assert!(new.output().is_empty());
 }
 
 #[test]
-fn session_ends_with_a_last_word() {
-    let (mut session, mut table) = (established(), Table::default());
+fn close_sends_notification() {
+    let mut session = established();
+    let mut table = Table::default();
     session.close("FiberLB ends");
     session.close("again");
     table.read_all(&mut session);
-    assert_eq!((table.last, session.end()), (Some(3), Some(&SessionEnd::Closed)));
+    assert_eq!((table.last_message_type, session.end()), (Some(3), Some(&SessionEnd::Closed)));
     let mut other = established();
     other.receive(&message::notification(&Notification::shutdown("")), NOW);
     assert!(other.end().unwrap().to_string().starts_with("administrative shutdown by the peer"));
 }
 
 #[test]
-fn address_that_goes_before_it_is_told_again_is_withdrawn() {
-    let (mut session, mut table) = (established(), Table::default());
+fn address_removed_during_refresh_is_withdrawn() {
+    let mut session = established();
+    let mut table = Table::default();
     session.announce(&numbered(&(0..900).collect()));
     table.read_all(&mut session);
-    // There is no room yet to tell all of them again.
+    // Fill the output buffer, so that the refresh stays pending.
     session.output = vec![0; OUTPUT_BYTES_MAX];
     let mut refresh = message::keepalive();
-    (refresh[17], refresh[18]) = (23, 5);
+    refresh[17] = 23;
+    refresh[18] = 5;
     session.receive(&[&refresh[..], &[0, 1, 0, 1]].concat(), NOW);
     session.announce(&numbered(&[2].into()));
     session.output.clear();
-    session.tell();
+    session.queue_updates();
     table.read_all(&mut session);
-    assert_eq!(table.known, numbered(&[2].into()));
+    assert_eq!(table.routes, numbered(&[2].into()));
 }
 
-/// One thing that happens to a session.
+/// An input to a session.
 #[derive(Debug, Clone)]
 enum Event {
-    /// These addresses are here now.
+    /// The desired addresses change to this set.
     Announce(BTreeSet<u16>),
-    /// The router reads so many bytes.
+    /// The router reads this many bytes.
     Read(usize),
-    /// It wants to be told again, and goes by what it knows until then.
+    /// The router sends a ROUTE-REFRESH and keeps its routes in the meantime.
     Refresh,
 }
 
@@ -272,7 +279,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// Even numbers are addresses of IPv4.
+/// Maps even numbers to IPv4 addresses and odd numbers to IPv6 addresses.
 fn numbered(numbers: &BTreeSet<u16>) -> BTreeSet<IpAddr> {
     let address = |number: &u16| match number.is_multiple_of(2) {
         true => IpAddr::from(Ipv4Addr::from_bits(0xc000_0200 + u32::from(*number))),
@@ -283,33 +290,36 @@ fn numbered(numbers: &BTreeSet<u16>) -> BTreeSet<IpAddr> {
 
 proptest! {
     #[test]
-    fn router_knows_in_the_end_what_was_wanted_last(events in vec(event(), 0..30)) {
-        let (mut session, mut table, mut wanted) = (established(), Table::default(), BTreeSet::new());
+    fn router_converges_to_last_announced_set(events in vec(event(), 0..30)) {
+        let mut session = established();
+        let mut table = Table::default();
+        let mut desired = BTreeSet::new();
         for event in events {
             match event {
                 Event::Announce(numbers) => {
-                    wanted = numbered(&numbers);
-                    session.announce(&wanted);
+                    desired = numbered(&numbers);
+                    session.announce(&desired);
                 }
                 Event::Read(bytes) => table.read(&mut session, bytes),
                 Event::Refresh => {
                     let mut refresh = message::keepalive();
-                    (refresh[17], refresh[18]) = (23, 5);
+                    refresh[17] = 23;
+                    refresh[18] = 5;
                     session.receive(&[&refresh[..], &[0, 1, 0, 1]].concat(), NOW);
                 }
             }
-            // One message more than there is room for.
+            // The buffer may exceed its limit by one message.
             prop_assert!(session.output().len() < OUTPUT_BYTES_MAX + 4_096);
         }
         table.read_all(&mut session);
-        prop_assert_eq!(table.known, wanted);
+        prop_assert_eq!(table.routes, desired);
     }
 
     #[test]
-    fn nothing_that_arrives_breaks_it(
+    fn arbitrary_input_is_safe_and_independent_of_framing(
         pieces in vec(prop_oneof![
             vec(any::<u8>(), 0..60),
-            Just(message::open(&greeting())),
+            Just(message::open(&router_open())),
             Just(message::keepalive()),
             (1..7_u8, vec(any::<u8>(), 0..60)).prop_map(|(kind, body)| {
                 let mut sent = message::update(&body);
@@ -320,7 +330,8 @@ proptest! {
         cut in 1..80_usize,
     ) {
         let data = pieces.concat();
-        let (mut whole, mut cut_up) = (Session::new(speaker(), 64_513, NOW), Session::new(speaker(), 64_513, NOW));
+        let mut whole = Session::new(speaker(), 64_513, NOW);
+        let mut cut_up = Session::new(speaker(), 64_513, NOW);
         whole.receive(&data, NOW);
         for piece in data.chunks(cut) {
             cut_up.receive(piece, NOW);
