@@ -1,4 +1,4 @@
-//! The data of a message while it passes: which of the bytes that arrive belong to it. Nothing is copied or changed.
+//! Tracks which received bytes belong to a message's body, without copying or changing them.
 
 mod parts;
 mod transcode;
@@ -9,36 +9,37 @@ use memchr::memchr;
 pub use self::parts::Part;
 use crate::{Fault, head, known_headers, name::Name};
 
-/// A chunk's first line: its size, and extensions that nobody reads.
+/// The maximum length of a chunk's size line, including extensions, which are ignored.
 pub const CHUNK_LINE_BYTES_MAX: usize = 256;
 
-/// All trailers of a message. Those of gRPC tell what went wrong, in as many bytes as its servers let pass.
+/// The maximum total size of a message's trailers. gRPC puts error details there, so this matches what gRPC
+/// servers allow.
 pub const TRAILERS_BYTES_MAX: usize = 16 << 10;
 
-/// Trailers of a message.
+/// The maximum number of trailer fields.
 const TRAILERS_MAX: usize = 64;
 
-/// Where the data behind a head ends.
+/// How the end of a message's body is determined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Framing {
-    /// After so many bytes; none, if nothing says that there are any.
+    /// The body has this many bytes. Zero if the message has no body.
     Length(u64),
-    /// Behind the last chunk and the trailers.
+    /// The body ends after the last chunk and the trailers.
     Chunked,
-    /// With the connection. Only answers can.
+    /// The body ends when the connection closes. Only valid for responses.
     UntilClose,
-    /// What follows is another protocol, in both directions.
+    /// The connection switches to another protocol in both directions.
     Tunnel,
 }
 
-/// How much of a message's data is still to come.
+/// The parser state of a message body.
 ///
 /// ```
 /// use fiberlb_http::{Body, Framing};
 ///
 /// # fn main() -> Result<(), fiberlb_http::Fault> {
 /// let mut body = Body::new(Framing::Chunked);
-/// // The line of the next chunk is not complete: it stays in the buffer, and is offered again with what arrives next.
+/// // The next size line is incomplete. It stays in the buffer and is passed again with more input.
 /// assert_eq!(body.take(b"3\r\nabc\r\n1")?, 8);
 /// assert_eq!(body.take(b"11\r\nabcdefghijklmnopq\r\n0\r\n\r\nHTTP/1.1 200 OK")?, 28);
 /// assert!(body.is_complete());
@@ -46,12 +47,12 @@ pub enum Framing {
 /// # }
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Body(Place);
+pub struct Body(State);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    /// In front of the last bytes; with none of them, behind the message.
-    Last(u64),
+enum State {
+    /// This many bytes remain. Zero means that the message is complete.
+    Remaining(u64),
     ChunkLine,
     Chunk(u64),
     ChunkEnd,
@@ -60,80 +61,82 @@ enum Place {
 }
 
 impl Body {
-    /// The data behind a head.
+    /// Starts parsing a body with the given framing.
     pub fn new(framing: Framing) -> Self {
         Self(match framing {
-            Framing::Length(bytes) => Place::Last(bytes),
-            Framing::Chunked => Place::ChunkLine,
-            Framing::UntilClose | Framing::Tunnel => Place::UntilClose,
+            Framing::Length(bytes) => State::Remaining(bytes),
+            Framing::Chunked => State::ChunkLine,
+            Framing::UntilClose | Framing::Tunnel => State::UntilClose,
         })
     }
 
-    /// How many bytes of what has arrived belong to this message and can be passed on.
+    /// Returns how many bytes of `input` belong to this body and can be forwarded.
     ///
-    /// Of chunked data, a line or trailers that have not arrived whole are left. The caller keeps them in front of what arrives
-    /// next, so its buffer needs room for [`TRAILERS_BYTES_MAX`].
+    /// In a chunked body, an incomplete size line or trailer section is not consumed. The caller must pass it
+    /// again with the following input, so its buffer must hold at least [`TRAILERS_BYTES_MAX`] bytes.
     ///
     /// # Errors
-    /// If chunks or trailers are malformed, behind which nothing on the connection can be understood. What was in front of
-    /// them in `arrived` is not to be passed on either.
-    pub fn take(&mut self, arrived: &[u8]) -> Result<usize, Fault> {
-        let mut taken = 0;
-        while let Some(bytes) = self.step(&arrived[taken..])? {
-            taken += bytes;
+    /// If a chunk or the trailers are malformed. The connection is then unusable, and the earlier bytes of
+    /// `input` must not be forwarded either.
+    pub fn take(&mut self, input: &[u8]) -> Result<usize, Fault> {
+        let mut consumed = 0;
+        while let Some(bytes) = self.step(&input[consumed..])? {
+            consumed += bytes;
         }
-        Ok(taken)
+        Ok(consumed)
     }
 
-    /// Whether the message is over.
+    /// Whether the whole body has been consumed.
     pub fn is_complete(&self) -> bool {
-        self.0 == Place::Last(0)
+        self.0 == State::Remaining(0)
     }
 
-    /// Whether the message is whole if its connection ends here.
+    /// Whether closing the connection now would leave the message complete.
     pub fn may_end_here(&self) -> bool {
-        self.is_complete() || self.0 == Place::UntilClose
+        self.is_complete() || self.0 == State::UntilClose
     }
 
-    /// Takes the next part of what is left, or of it what is there; `None` if that is nothing.
+    /// Consumes the next framing element or the available data. Returns its length, or `None` if no progress
+    /// is possible.
     fn step(&mut self, rest: &[u8]) -> Result<Option<usize>, Fault> {
-        let (place, bytes) = match self.0 {
-            Place::Last(left) => {
-                let bytes = available(left, rest);
-                (Place::Last(left - bytes as u64), bytes)
+        let (state, bytes) = match self.0 {
+            State::Remaining(remaining) => {
+                let bytes = available(remaining, rest);
+                (State::Remaining(remaining - bytes as u64), bytes)
             }
-            Place::Chunk(left) => {
-                let bytes = available(left, rest);
-                let left = left - bytes as u64;
-                (if left == 0 { Place::ChunkEnd } else { Place::Chunk(left) }, bytes)
+            State::Chunk(remaining) => {
+                let bytes = available(remaining, rest);
+                let remaining = remaining - bytes as u64;
+                (if remaining == 0 { State::ChunkEnd } else { State::Chunk(remaining) }, bytes)
             }
-            Place::UntilClose => (Place::UntilClose, rest.len()),
-            Place::ChunkLine => match chunk_line(rest)? {
-                Some((0, bytes)) => (Place::Trailers, bytes),
-                Some((size, bytes)) => (Place::Chunk(size), bytes),
+            State::UntilClose => (State::UntilClose, rest.len()),
+            State::ChunkLine => match chunk_line(rest)? {
+                Some((0, bytes)) => (State::Trailers, bytes),
+                Some((size, bytes)) => (State::Chunk(size), bytes),
                 None => return Ok(None),
             },
-            Place::ChunkEnd => match rest {
-                [b'\r', b'\n', ..] => (Place::ChunkLine, 2),
+            State::ChunkEnd => match rest {
+                [b'\r', b'\n', ..] => (State::ChunkLine, 2),
                 [] | [b'\r'] => return Ok(None),
                 _ => return Err(Fault::ChunkEnd),
             },
-            Place::Trailers => match trailers(rest)? {
-                Some(bytes) => (Place::Last(0), bytes),
+            State::Trailers => match trailers(rest)? {
+                Some(bytes) => (State::Remaining(0), bytes),
                 None => return Ok(None),
             },
         };
-        self.0 = place;
+        self.0 = state;
         Ok((bytes > 0).then_some(bytes))
     }
 }
 
-/// How many of the bytes that are left are there.
-fn available(left: u64, rest: &[u8]) -> usize {
-    usize::try_from(left).map_or(rest.len(), |left| left.min(rest.len()))
+/// How many of the `remaining` bytes are in the buffer.
+fn available(remaining: u64, rest: &[u8]) -> usize {
+    usize::try_from(remaining).map_or(rest.len(), |remaining| remaining.min(rest.len()))
 }
 
-/// The size of a chunk, and the length of the line that says so (RFC 9112 §7.1); `None` if it is not there whole.
+/// Parses a chunk's size line (RFC 9112 §7.1). Returns the size and the line's length, or `None` if the line
+/// is incomplete.
 fn chunk_line(rest: &[u8]) -> Result<Option<(u64, usize)>, Fault> {
     let window = &rest[..rest.len().min(CHUNK_LINE_BYTES_MAX)];
     let Some(end) = memchr(b'\n', window) else {
@@ -142,18 +145,18 @@ fn chunk_line(rest: &[u8]) -> Result<Option<(u64, usize)>, Fault> {
     let line = window[..end].strip_suffix(b"\r").ok_or(Fault::ChunkLine)?;
     let (digits, extensions) = line.split_at(memchr(b';', line).unwrap_or(line.len()));
     let is_text = extensions.iter().all(|byte| matches!(byte, b'\t' | b' '..=b'~'));
-    let size = known_headers::number(digits, 16).filter(|_| is_text).ok_or(Fault::ChunkLine)?;
+    let size = known_headers::parse_number(digits, 16).filter(|_| is_text).ok_or(Fault::ChunkLine)?;
     Ok(Some((size, end + 1)))
 }
 
-/// The length of the trailers and the empty line behind them; `None` if they are not there whole.
+/// The length of the trailers including the final empty line, or `None` if they are incomplete.
 fn trailers(rest: &[u8]) -> Result<Option<usize>, Fault> {
     if rest.starts_with(b"\r\n") {
         return Ok(Some(2));
     }
     let window = &rest[..rest.len().min(TRAILERS_BYTES_MAX)];
-    let mut room = [EMPTY_HEADER; TRAILERS_MAX];
-    match httparse::parse_headers(window, &mut room) {
+    let mut header_slots = [EMPTY_HEADER; TRAILERS_MAX];
+    match httparse::parse_headers(window, &mut header_slots) {
         Ok(Status::Complete((end, headers)))
             if head::has_strict_breaks(&window[..end], headers)
                 && headers.iter().all(|header| Name::may_trail(header.name)) =>
@@ -169,30 +172,31 @@ fn trailers(rest: &[u8]) -> Result<Option<usize>, Fault> {
 mod tests {
     use super::*;
 
-    /// Takes all at once, and byte by byte; both must agree.
-    fn taken(framing: Framing, arrived: &str) -> Result<(usize, bool), Fault> {
+    /// Parses the input both at once and byte by byte, and asserts that the results agree.
+    fn consume(framing: Framing, input: &str) -> Result<(usize, bool), Fault> {
         let mut body = Body::new(framing);
-        let at_once = body.take(arrived.as_bytes()).map(|bytes| (bytes, body.is_complete()));
+        let single_read = body.take(input.as_bytes()).map(|bytes| (bytes, body.is_complete()));
         let mut body = Body::new(framing);
-        let (mut from, mut slowly) = (0, Ok(()));
-        for end in 1..=arrived.len() {
-            slowly =
-                slowly.and_then(|()| body.take(&arrived.as_bytes()[from..end]).map(|bytes| from += bytes));
+        let mut from = 0;
+        let mut bytewise = Ok(());
+        for end in 1..=input.len() {
+            bytewise =
+                bytewise.and_then(|()| body.take(&input.as_bytes()[from..end]).map(|bytes| from += bytes));
         }
-        assert_eq!(slowly.map(|()| (from, body.is_complete())), at_once, "{arrived:?}");
-        at_once
+        assert_eq!(bytewise.map(|()| (from, body.is_complete())), single_read, "{input:?}");
+        single_read
     }
 
     #[test]
-    fn data_of_known_length_ends_after_it() {
-        assert_eq!(taken(Framing::Length(3), "abcdef"), Ok((3, true)));
-        assert_eq!(taken(Framing::Length(7), "abcdef"), Ok((6, false)));
-        assert_eq!(taken(Framing::Length(0), "abcdef"), Ok((0, true)));
-        assert_eq!(taken(Framing::UntilClose, "abcdef"), Ok((6, false)));
+    fn fixed_length_body_ends_at_its_length() {
+        assert_eq!(consume(Framing::Length(3), "abcdef"), Ok((3, true)));
+        assert_eq!(consume(Framing::Length(7), "abcdef"), Ok((6, false)));
+        assert_eq!(consume(Framing::Length(0), "abcdef"), Ok((0, true)));
+        assert_eq!(consume(Framing::UntilClose, "abcdef"), Ok((6, false)));
     }
 
     #[test]
-    fn only_a_whole_message_may_end_with_its_connection() {
+    fn close_is_valid_only_for_complete_or_close_delimited_body() {
         assert!(Body::new(Framing::UntilClose).may_end_here());
         assert!(Body::new(Framing::Length(0)).may_end_here());
         assert!(!Body::new(Framing::Length(1)).may_end_here());
@@ -200,8 +204,8 @@ mod tests {
     }
 
     #[test]
-    fn chunks_end_behind_their_trailers() {
-        for whole in [
+    fn chunked_body_ends_after_trailers() {
+        for encoded in [
             "0\r\n\r\n",
             "3\r\nabc\r\n0\r\n\r\n",
             "0003\r\nabc\r\n000\r\n\r\n",
@@ -210,19 +214,19 @@ mod tests {
             "0\r\nServer-Timing: a;dur=1\r\nX-Sum: 1\r\n\r\n",
         ] {
             assert_eq!(
-                taken(Framing::Chunked, &format!("{whole}GET / ")),
-                Ok((whole.len(), true)),
-                "{whole:?}"
+                consume(Framing::Chunked, &format!("{encoded}GET / ")),
+                Ok((encoded.len(), true)),
+                "{encoded:?}"
             );
         }
     }
 
     #[test]
-    fn what_is_not_whole_is_left() {
-        assert_eq!(taken(Framing::Chunked, "3\r\nab"), Ok((5, false)));
-        assert_eq!(taken(Framing::Chunked, "3\r\nabc\r"), Ok((6, false)));
-        assert_eq!(taken(Framing::Chunked, "3\r\nabc\r\n1;a"), Ok((8, false)));
-        assert_eq!(taken(Framing::Chunked, "0\r\nX-Sum: 1\r\n"), Ok((3, false)));
+    fn incomplete_framing_is_not_consumed() {
+        assert_eq!(consume(Framing::Chunked, "3\r\nab"), Ok((5, false)));
+        assert_eq!(consume(Framing::Chunked, "3\r\nabc\r"), Ok((6, false)));
+        assert_eq!(consume(Framing::Chunked, "3\r\nabc\r\n1;a"), Ok((8, false)));
+        assert_eq!(consume(Framing::Chunked, "0\r\nX-Sum: 1\r\n"), Ok((3, false)));
     }
 
     #[test]
@@ -247,15 +251,15 @@ mod tests {
             "10000000000000003\r\n",
             long.as_str(),
         ] {
-            assert_eq!(taken(Framing::Chunked, line), Err(Fault::ChunkLine), "{line:?}");
+            assert_eq!(consume(Framing::Chunked, line), Err(Fault::ChunkLine), "{line:?}");
         }
         for data in ["3\r\nabcd\r\n", "3\r\nabc\n0\r\n\r\n", "3\r\nabc\rX", "3\r\nabc0\r\n\r\n"] {
-            assert_eq!(taken(Framing::Chunked, data), Err(Fault::ChunkEnd), "{data:?}");
+            assert_eq!(consume(Framing::Chunked, data), Err(Fault::ChunkEnd), "{data:?}");
         }
     }
 
     #[test]
-    fn trailers_that_would_change_the_head_are_refused() {
+    fn forbidden_or_malformed_trailers_are_rejected() {
         let long = format!("a: {}\r\n", "a".repeat(TRAILERS_BYTES_MAX));
         let many = "a: 1\r\n".repeat(TRAILERS_MAX + 1);
         for trailers in [
@@ -273,7 +277,7 @@ mod tests {
             many.as_str(),
         ] {
             let data = format!("0\r\n{trailers}\r\n");
-            assert_eq!(taken(Framing::Chunked, &data), Err(Fault::Trailers), "{data:?}");
+            assert_eq!(consume(Framing::Chunked, &data), Err(Fault::Trailers), "{data:?}");
         }
     }
 }

@@ -2,75 +2,79 @@
 
 use crate::{CHUNK_LINE_BYTES_MAX, HEAD_BYTES_MAX, HEADERS_MAX, Reply, TRAILERS_BYTES_MAX};
 
-/// What is wrong with a message.
+/// A protocol violation in a message.
 ///
-/// It repeats nothing of the message: whoever sends garbage should cost nothing, and write nothing into a log.
+/// It contains no data from the message, so malformed input causes no allocation and cannot inject text into
+/// logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// No end after [`HEAD_BYTES_MAX`].
+    /// The head exceeds [`HEAD_BYTES_MAX`].
     #[error("the headers exceed {} bytes", HEAD_BYTES_MAX)]
     HeadSize,
-    /// More than [`HEADERS_MAX`].
+    /// The head has more than [`HEADERS_MAX`] headers.
     #[error("there are more than {} headers", HEADERS_MAX)]
     HeaderCount,
-    /// Neither a request nor an answer.
+    /// The request line or status line is malformed.
     #[error("invalid HTTP/1.1 start line")]
     FirstLine,
-    /// HTTP, but another one.
+    /// The HTTP version is not supported.
     #[error("the version is neither HTTP/1.0 nor HTTP/1.1")]
     Version,
-    /// `head` is `HEAD` to some, and its answer then has no data.
+    /// The method contains lowercase letters. Some servers treat `head` as `HEAD`, and would then send no
+    /// body.
     #[error("the method is not upper case")]
     Method,
-    /// Nothing that the method can be applied to, or a character that some take for the target's end.
+    /// The request target is invalid for the method, or contains a character that some parsers treat as its
+    /// end.
     #[error("the target must be a percent-encoded path or http URL")]
     Target,
-    /// A bare LF, or a CR that ends nothing.
+    /// A line has a bare LF or a bare CR.
     #[error("a line does not end in CRLF")]
     LineBreak,
-    /// White space before a colon, a line that goes on with the one before (obs-fold), or no colon.
+    /// A header has whitespace before its colon, has no colon, or continues the previous line (obs-fold).
     #[error("invalid header name")]
     HeaderName,
-    /// NUL, a bare CR and their like.
+    /// A header value contains NUL, a bare CR or another control character.
     #[error("a header's value has a control character")]
     HeaderValue,
-    /// Two of them, one that is none, or none in HTTP/1.1.
+    /// The `Host` header is repeated, malformed, or missing in HTTP/1.1.
     #[error("Host is missing, repeated or invalid")]
     Host,
-    /// Two of them, be they equal, or one that is no number.
+    /// `Content-Length` is not a number, or is repeated, even with the same value.
     #[error("Content-Length is repeated or invalid")]
     ContentLength,
-    /// Two of them, another coding, or one for a side that speaks HTTP/1.0.
+    /// `Transfer-Encoding` is repeated, is not `chunked`, or is used with HTTP/1.0.
     #[error("Transfer-Encoding must be a single \"chunked\", and requires HTTP/1.1")]
     TransferEncoding,
-    /// The message ends in two places.
+    /// The message has both `Content-Length` and `Transfer-Encoding`.
     #[error("there are both Content-Length and Transfer-Encoding")]
     TwoFramings,
-    /// More words than anybody needs, each of which costs a look at all headers.
+    /// `Connection` has too many options. Each one costs a scan of all headers.
     #[error("Connection has too many options")]
     Connection,
-    /// A member that says 200 to everything would get requests through the tunnel that nobody here has read.
+    /// The method is CONNECT. A member that returns 200 to everything would open a tunnel for requests that
+    /// the proxy has not inspected.
     #[error("CONNECT is for forward proxies")]
     Connect,
-    /// An answer that leaves HTTP when nobody asked for it, or does not say for what.
+    /// A 101 response was not requested, or does not name an acceptable protocol.
     #[error("unrequested protocol upgrade")]
     Switch,
-    /// No size, one beyond 60 bits, white space, or too much behind it.
+    /// A chunk's size is missing, exceeds 63 bits or has whitespace, or its line is too long.
     #[error(
         "a chunk must begin with a line of its size in hexadecimal digits, of at most {} bytes",
         CHUNK_LINE_BYTES_MAX
     )]
     ChunkLine,
-    /// The size was not that of the data.
+    /// A chunk's data is not followed by CRLF at the declared size.
     #[error("a chunk exceeds its declared size")]
     ChunkEnd,
-    /// Trailers that are malformed, too long, or would mean something if they were headers.
+    /// The trailers are malformed or too long, or contain a field that the proxy interprets as a header.
     #[error("the trailers are malformed, exceed {} bytes, or contain a forbidden field", TRAILERS_BYTES_MAX)]
     Trailers,
 }
 
 impl Fault {
-    pub(crate) fn of(error: httparse::Error) -> Self {
+    pub(crate) fn from_httparse(error: httparse::Error) -> Self {
         match error {
             httparse::Error::HeaderName => Self::HeaderName,
             httparse::Error::HeaderValue => Self::HeaderValue,
@@ -81,18 +85,18 @@ impl Fault {
     }
 }
 
-/// A head that is not passed on. Behind it, nothing on its connection can be understood.
+/// A rejected request or response head. The connection cannot be parsed any further.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{fault}")]
-pub struct Refusal {
-    /// What is wrong with it.
+pub struct HeadError {
+    /// The protocol violation.
     pub fault: Fault,
-    /// What the client gets instead, whose fault it need not be: answers are refused as well.
+    /// The error response for the client. It is a 502 if the member's response was at fault.
     pub reply: Reply,
 }
 
-impl Refusal {
-    pub(crate) fn of_request(fault: Fault) -> Self {
+impl HeadError {
+    pub(crate) fn for_request(fault: Fault) -> Self {
         let reply = match fault {
             Fault::HeadSize | Fault::HeaderCount => Reply::HeadTooLarge,
             Fault::Version => Reply::VersionNotSupported,
@@ -101,7 +105,7 @@ impl Refusal {
         Self { fault, reply }
     }
 
-    pub(crate) fn of_answer(fault: Fault) -> Self {
+    pub(crate) fn for_response(fault: Fault) -> Self {
         Self { fault, reply: Reply::BadGateway }
     }
 }

@@ -7,62 +7,65 @@ use httparse::{EMPTY_HEADER, Status};
 use crate::{
     Fault, Slices,
     head::Head,
-    name::{Name, is_like},
+    name::{Name, is_confusable},
 };
 
-const FOR: &str = "X-Forwarded-For: ";
+const FORWARDED_FOR_PREFIX: &str = "X-Forwarded-For: ";
 
-/// How a client speaks to FiberLB.
+/// The scheme of the client's connection to FiberLB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scheme {
-    /// In the clear.
+    /// Plaintext HTTP.
     Http,
-    /// Over TLS.
+    /// HTTP over TLS.
     Https,
 }
 
-/// The headers that FiberLB adds to every request of one connection, written when it begins.
+/// The headers that FiberLB adds to every request on a connection, serialized once when the connection opens.
 ///
-/// Where a client sends headers of the same names, they are left out. Only the addresses of `X-Forwarded-For` stay, in
-/// front of the client's own; the last one is always what FiberLB has seen.
+/// Client headers with the same names are removed. Only the addresses in `X-Forwarded-For` are preserved, and
+/// the peer address that FiberLB sees is always appended last.
 #[derive(Clone, Debug)]
 pub struct Forwarded {
-    /// Their lines, of which the first is [`FOR`] unless that is passed, and the empty line that ends a head.
+    /// The header lines and the empty line that ends a head. The first line starts with
+    /// [`FORWARDED_FOR_PREFIX`], unless that header is passed through.
     lines: String,
-    /// Names beyond those that every request has.
+    /// The names of additional and hidden headers, which are removed from the client's request.
     names: Vec<String>,
-    /// Those of every request that are the client's to say here.
-    passed: Vec<&'static str>,
+    /// The standard forwarding headers that are passed through from the client.
+    passthrough_names: Vec<&'static str>,
 }
 
 impl Forwarded {
-    /// `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Port`; the port is that to which the client has connected.
+    /// Sets `X-Forwarded-For`, `X-Forwarded-Proto` and `X-Forwarded-Port`. `port` is the port that the client
+    /// connected to.
     pub fn new(client: IpAddr, scheme: Scheme, port: u16) -> Self {
-        // A socket for both kinds of addresses tells those of IPv4 as `::ffff:192.0.2.1`.
+        // A dual-stack socket reports IPv4 addresses as `::ffff:192.0.2.1`.
         let client = client.to_canonical();
         let scheme = match scheme {
             Scheme::Http => "http",
             Scheme::Https => "https",
         };
-        let lines =
-            format!("{FOR}{client}\r\nX-Forwarded-Proto: {scheme}\r\nX-Forwarded-Port: {port}\r\n\r\n");
-        Self { lines, names: Vec::new(), passed: Vec::new() }
+        let lines = format!(
+            "{FORWARDED_FOR_PREFIX}{client}\r\nX-Forwarded-Proto: {scheme}\r\nX-Forwarded-Port: {port}\r\n\r\n"
+        );
+        Self { lines, names: Vec::new(), passthrough_names: Vec::new() }
     }
 
     /// Adds another header.
     ///
     /// # Errors
-    /// If it is none, or one that is not for the caller to say, such as `Host`.
+    /// If the name or value is invalid, or the proxy itself interprets the header, as with `Host`.
     pub fn with(mut self, name: &str, value: &str) -> Result<Self, Fault> {
         let line = format!("{name}: {value}\r\n\r\n");
-        let mut room = [EMPTY_HEADER];
-        let parsed = httparse::parse_headers(line.as_bytes(), &mut room).map_err(Fault::of)?;
-        let is_one =
+        let mut slots = [EMPTY_HEADER];
+        let parsed = httparse::parse_headers(line.as_bytes(), &mut slots).map_err(Fault::from_httparse)?;
+        let is_single_header =
             matches!(parsed, Status::Complete((end, [header])) if end == line.len() && header.name == name);
-        if !is_one {
+        if !is_single_header {
             return Err(Fault::HeaderValue);
         }
-        if Name::of(name) != Name::Other {
+        if Name::classify(name) != Name::Other {
             return Err(Fault::HeaderName);
         }
         self.lines.truncate(self.lines.len() - 2);
@@ -71,63 +74,66 @@ impl Forwarded {
         Ok(self)
     }
 
-    /// Leaves one of the three to the client: what it sends is passed on as it is.
+    /// Forwards the client's value of one of the three `X-Forwarded-*` headers unchanged, instead of setting
+    /// it.
     ///
-    /// That is for clients that are proxies themselves, and know better.
+    /// Use this when the client is itself a proxy that knows the original values.
     #[must_use]
     pub fn passing(mut self, name: &'static str) -> Self {
         let is_other =
             |line: &&str| !line.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name));
         self.lines = self.lines.split_inclusive("\r\n").filter(is_other).collect();
-        self.passed.push(name);
+        self.passthrough_names.push(name);
         self
     }
 
-    /// Leaves out what the client sends by a name, and says nothing in its place.
+    /// Removes the client's headers of this name, without adding a replacement.
     #[must_use]
     pub fn hiding(mut self, name: &str) -> Self {
         self.names.push(name.to_owned());
         self
     }
 
-    /// The headers of a head that are [the client's to say](Self::passing).
-    pub(crate) fn passed(&self, head: Head<'_>) -> u128 {
-        named(head, &self.passed, str::eq_ignore_ascii_case)
+    /// The bitmask of the headers in `head` that are [passed through](Self::passing).
+    pub(crate) fn passthrough_mask(&self, head: Head<'_>) -> u128 {
+        header_mask(head, &self.passthrough_names, str::eq_ignore_ascii_case)
     }
 
-    /// The headers of a head that have one of the [other](Self::with) or [hidden](Self::hiding) names, or would be taken for it.
-    pub(crate) fn replaced(&self, head: Head<'_>) -> u128 {
-        named(head, &self.names, is_like)
+    /// The bitmask of the headers in `head` whose name is, or could be confused with, an [added](Self::with)
+    /// or [hidden](Self::hiding) name.
+    pub(crate) fn replaced_mask(&self, head: Head<'_>) -> u128 {
+        header_mask(head, &self.names, is_confusable)
     }
 
-    /// Ends a head. `earlier` are the values of `X-Forwarded-For` that it had.
-    pub(crate) fn finish<'a>(&'a self, earlier: impl Iterator<Item = &'a [u8]>, pieces: &mut Slices<'a>) {
-        if !self.lines.starts_with(FOR) {
-            pieces.push(self.lines.as_bytes());
+    /// Appends the forwarding headers and the final empty line. `earlier` yields the request's own
+    /// `X-Forwarded-For` values.
+    pub(crate) fn finish<'a>(&'a self, earlier: impl Iterator<Item = &'a [u8]>, slices: &mut Slices<'a>) {
+        if !self.lines.starts_with(FORWARDED_FOR_PREFIX) {
+            slices.push(self.lines.as_bytes());
             return;
         }
-        let (name, address) = self.lines.as_bytes().split_at(FOR.len());
+        let (name, address) = self.lines.as_bytes().split_at(FORWARDED_FOR_PREFIX.len());
         let mut has_earlier = false;
         for addresses in earlier.filter(|addresses| !addresses.is_empty()) {
             if !has_earlier {
-                pieces.push(name);
+                slices.push(name);
             }
-            pieces.push(addresses);
-            pieces.push(b", ");
+            slices.push(addresses);
+            slices.push(b", ");
             has_earlier = true;
         }
-        pieces.push(if has_earlier { address } else { self.lines.as_bytes() });
+        slices.push(if has_earlier { address } else { self.lines.as_bytes() });
     }
 }
 
-/// The headers of a head that have one of these names.
-fn named(head: Head<'_>, names: &[impl AsRef<str>], is_one: fn(&str, &str) -> bool) -> u128 {
+/// The bitmask of the headers in `head` that match one of `names`.
+fn header_mask(head: Head<'_>, names: &[impl AsRef<str>], is_match: fn(&str, &str) -> bool) -> u128 {
     if names.is_empty() {
         return 0;
     }
     let headers = head.headers().enumerate();
-    let meant = headers.filter(|(_, (name, _))| names.iter().any(|other| is_one(name, other.as_ref())));
-    meant.fold(0_u128, |set, (index, _)| set | (1 << index))
+    let matching = headers.filter(|(_, (name, _))| names.iter().any(|other| is_match(name, other.as_ref())));
+    matching.fold(0_u128, |set, (index, _)| set | (1 << index))
 }
 
 #[cfg(test)]
@@ -139,19 +145,19 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_one_form_whatever_socket_it_comes_from() {
+    fn client_address_is_canonicalized() {
         assert!(forwarded("::ffff:192.0.2.1").lines.starts_with("X-Forwarded-For: 192.0.2.1\r\n"));
         assert!(forwarded("2001:DB8::1").lines.starts_with("X-Forwarded-For: 2001:db8::1\r\n"));
     }
 
     #[test]
-    fn only_one_whole_header_can_be_added() {
+    fn with_rejects_invalid_injected_and_reserved_headers() {
         let lines = forwarded("::1").with("X-Zone", "a b").unwrap().with("X-Empty", "").unwrap().lines;
         assert!(
             lines.ends_with("\r\nX-Forwarded-Port: 443\r\nX-Zone: a b\r\nX-Empty: \r\n\r\n"),
             "{lines:?}"
         );
-        let others = [
+        let invalid = [
             ("", "a"),
             ("a b", "c"),
             ("a:", "b"),
@@ -163,7 +169,7 @@ mod tests {
             ("Host", "a"),
             ("Content_Length", "5"),
         ];
-        for (name, value) in others {
+        for (name, value) in invalid {
             assert!(forwarded("::1").with(name, value).is_err(), "{name:?} {value:?}");
         }
     }

@@ -1,6 +1,6 @@
 //! Header names that a proxy interprets. All others pass through.
 
-/// What a header is to a hop.
+/// The class of a header name, for a proxy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
     Host,
@@ -9,23 +9,24 @@ pub(crate) enum Name {
     Connection,
     Upgrade,
     Expect,
-    /// Speaks of one connection, and ends with it (RFC 9110 §7.6.1).
+    /// A hop-by-hop header (RFC 9110 §7.6.1).
     Hop,
-    /// Every hop adds to it.
+    /// `X-Forwarded-For`, to which each proxy appends.
     ForwardedFor,
-    /// Every hop says it anew.
+    /// A forwarding header that each proxy replaces.
     Forwarded,
-    /// One of the above with another sign for `-`, which is the same header to whoever gets them as CGI or WSGI has them.
-    Mimic,
+    /// One of the above with another character in place of `-`. CGI and WSGI applications see it as the same
+    /// header.
+    Lookalike,
     Other,
 }
 
 impl Name {
     pub(crate) const COUNT: usize = Self::Other as usize + 1;
 
-    pub(crate) fn of(name: &str) -> Self {
+    pub(crate) fn classify(name: &str) -> Self {
         let Some(last) = name.as_bytes().last() else { return Self::Other };
-        // No two of them agree in length and last letter, so one comparison is enough.
+        // Length and last letter identify a single candidate, so one string comparison is enough.
         let (known, kind) = match (name.len(), last.to_ascii_lowercase()) {
             (2, b'e') => ("te", Self::Hop),
             (4, b't') => ("host", Self::Host),
@@ -43,41 +44,45 @@ impl Name {
         };
         if name.eq_ignore_ascii_case(known) {
             kind
-        } else if is_like(name, known) {
-            Self::Mimic
+        } else if is_confusable(name, known) {
+            Self::Lookalike
         } else {
             Self::Other
         }
     }
 
-    /// Whether a trailer of this name passes. Some programs add trailers to the headers, long after those were checked. So
-    /// none does that means something to a hop, or tells of a client's certificate, which is for us to say.
+    /// Whether a trailer with this name may be forwarded. Some servers merge trailers into the headers, after
+    /// those were checked. Names that the proxy interprets are therefore forbidden, as are the client
+    /// certificate headers, which only the proxy may set.
     pub(crate) fn may_trail(name: &str) -> bool {
-        let tells_of_certificate =
-            name.get(..OF_CERTIFICATES.len()).is_some_and(|start| is_like(start, OF_CERTIFICATES));
-        Self::of(name) == Self::Other && !tells_of_certificate
+        let is_certificate_header = name
+            .get(..CERTIFICATE_HEADER_PREFIX.len())
+            .is_some_and(|start| is_confusable(start, CERTIFICATE_HEADER_PREFIX));
+        Self::classify(name) == Self::Other && !is_certificate_header
     }
 }
 
-/// How the headers begin by which members are told of certificates of clients.
-const OF_CERTIFICATES: &str = "x-ssl-";
+/// The prefix of the headers that describe the client's certificate to members.
+const CERTIFICATE_HEADER_PREFIX: &str = "x-ssl-";
 
-/// Headers that say who asks, and for what.
-const OF_REQUESTS: [&str; 5] = ["authorization", "cookie", "forwarded", "range", "x-real-ip"];
+/// Headers that identify the client or select the content.
+const PROTECTED_HEADERS: [&str; 5] = ["authorization", "cookie", "forwarded", "range", "x-real-ip"];
 
-/// Whether a header is for the last recipient whatever `Connection` says (RFC 9110 §7.6.1).
+/// Whether a header is end-to-end even if `Connection` lists it (RFC 9110 §7.6.1).
 ///
-/// A client could otherwise take away what a proxy in front of us has added, or have data read as what it is not.
-pub(crate) fn is_for_all(name: &[u8]) -> bool {
+/// Otherwise a client could strip headers that an earlier proxy added, or cause the body to be
+/// misinterpreted.
+pub(crate) fn is_end_to_end(name: &[u8]) -> bool {
     let begins_with = |start: &str| {
         name.get(..start.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(start.as_bytes()))
     };
     ["cache-", "content-", "x-forwarded-"].into_iter().any(begins_with)
-        || OF_REQUESTS.iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
+        || PROTECTED_HEADERS.iter().any(|other| name.eq_ignore_ascii_case(other.as_bytes()))
 }
 
-/// Whether a program would take one name for the other that has one sign for all but letters and digits, as CGI's have `_`.
-pub(crate) fn is_like(name: &str, other: &str) -> bool {
+/// Whether two names are equal when case is ignored and all punctuation is treated alike, as in CGI, which
+/// maps it to `_`.
+pub(crate) fn is_confusable(name: &str, other: &str) -> bool {
     let fold = |byte: u8| if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' };
     name.len() == other.len() && name.bytes().map(fold).eq(other.bytes().map(fold))
 }
@@ -87,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_known_in_any_case() {
+    fn classification_ignores_case() {
         let known = [
             ("Host", Name::Host),
             ("EXPECT", Name::Expect),
@@ -103,23 +108,23 @@ mod tests {
             ("X-Forwarded-Proto", Name::Forwarded),
         ];
         for (name, kind) in known {
-            assert_eq!(Name::of(name), kind, "{name}");
+            assert_eq!(Name::classify(name), kind, "{name}");
         }
     }
 
     #[test]
-    fn other_names_are_others() {
+    fn unknown_names_are_other() {
         for name in ["", "Cookie", "Host2", "Most", "Content-Lenght", "X-Forwarded-Host", "Sec-Fetch-Dest"] {
-            assert_eq!(Name::of(name), Name::Other, "{name}");
+            assert_eq!(Name::classify(name), Name::Other, "{name}");
         }
     }
 
     #[test]
-    fn a_name_that_cgi_would_confuse_is_a_mimic() {
+    fn cgi_confusable_names_are_lookalikes() {
         for name in
             ["Content_Length", "transfer_encoding", "X_Forwarded-For", "X-FORWARDED_PROTO", "Content.Length"]
         {
-            assert_eq!(Name::of(name), Name::Mimic, "{name}");
+            assert_eq!(Name::classify(name), Name::Lookalike, "{name}");
         }
     }
 }

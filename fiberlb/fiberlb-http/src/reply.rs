@@ -1,28 +1,28 @@
-//! Answers of our own, ready to be written.
+//! Pre-serialized error responses that the proxy generates itself.
 
-/// What a client gets when no member can answer it. Its connection ends behind it.
+/// An error response for a request that no member serves. The client's connection is closed after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u16)]
 pub enum Reply {
-    /// The request cannot be read in one way only.
+    /// The request is malformed or ambiguous.
     BadRequest = 400,
     /// The request did not arrive in time.
     RequestTimeout = 408,
-    /// The request has more data than is allowed.
+    /// The request body exceeds the size limit.
     ContentTooLarge = 413,
     /// The request's head has more bytes or headers than are allowed.
     HeadTooLarge = 431,
-    /// No member gave an answer that can be passed on.
+    /// No member returned a valid response.
     BadGateway = 502,
     /// No member can take the request now.
     Unavailable = 503,
-    /// The member did not answer in time.
+    /// The member did not respond in time.
     GatewayTimeout = 504,
-    /// The request speaks another HTTP.
+    /// The request's HTTP version is not supported.
     VersionNotSupported = 505,
 }
 
-/// An answer, and how many of its bytes are data.
+/// Expands to a serialized response and the length of its body.
 macro_rules! reply {
     ($status:literal, $bytes:literal, $text:literal) => {
         (
@@ -40,26 +40,26 @@ macro_rules! reply {
 }
 
 impl Reply {
-    /// `503`
+    /// The status code, such as 503.
     pub const fn status(self) -> u16 {
         self as u16
     }
 
-    /// The whole answer.
+    /// The serialized response.
     pub fn bytes(self) -> &'static [u8] {
         self.parts().0.as_bytes()
     }
 
-    /// The answer to a HEAD request.
+    /// The serialized response without its body, for a HEAD request.
     pub fn head(self) -> &'static [u8] {
-        let (answer, data_bytes) = self.parts();
-        &answer.as_bytes()[..answer.len() - data_bytes]
+        let (response, body_bytes) = self.parts();
+        &response.as_bytes()[..response.len() - body_bytes]
     }
 
-    /// What it says to people.
+    /// The human-readable body.
     pub fn text(self) -> &'static str {
-        let (answer, data_bytes) = self.parts();
-        &answer[answer.len() - data_bytes..]
+        let (response, body_bytes) = self.parts();
+        &response[response.len() - body_bytes..]
     }
 
     const fn parts(self) -> (&'static str, usize) {

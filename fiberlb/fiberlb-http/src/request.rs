@@ -1,63 +1,65 @@
-//! Requests: read from a client in one way only, and written for a member.
+//! Strictly parses a client's request and rewrites it for a member.
 
 use std::{fmt, mem::MaybeUninit};
 
 use memchr::memchr;
 
 use crate::{
-    Fault, Forwarded, Framing, HEADERS_MAX, Refusal, RequestSummary, Slices, Version,
+    Fault, Forwarded, Framing, HEADERS_MAX, HeadError, RequestSummary, Slices, Version,
     head::{self, Head, HeaderSlots},
     known_headers::KnownHeader,
     name::Name,
     target::Target,
 };
 
-/// The head of a request, in the buffer in which it arrived.
+/// A request head that borrows from the receive buffer.
 #[derive(Clone, Copy)]
 pub struct Request<'a> {
-    /// `GET`; always in capitals.
+    /// The method, such as `GET`. Always uppercase.
     pub method: &'a str,
-    /// Path and query, also if a whole URL arrived. `*` has no path.
+    /// The path and query, even if the request line had an absolute URL. May also be `*`.
     pub target: &'a str,
-    /// For whom it is, with the port if the client names one. Empty if the client does not say, which only HTTP/1.0 allows.
+    /// The target host, with the port if the client gave one. Empty if the client sent no host, which only
+    /// HTTP/1.0 allows.
     pub host: &'a str,
-    /// The client's; the member gets the same.
+    /// The client's HTTP version, which is also used towards the member.
     pub version: Version,
-    /// Where the data ends; never [`Framing::UntilClose`] or [`Framing::Tunnel`].
+    /// The body's framing. Never [`Framing::UntilClose`] or [`Framing::Tunnel`].
     pub framing: Framing,
     /// Whether the client may send another request on the same connection.
     pub persists: bool,
-    /// The protocol to which the client wants to change, such as `websocket`. All is HTTP until the member agrees.
+    /// The protocol that the client wants to upgrade to, such as `websocket`. The connection stays HTTP until
+    /// the member accepts.
     pub upgrade: Option<&'a str>,
-    /// The client waits for a `100 Continue`, which the member sends, before it sends data.
+    /// Whether the client waits for the member's `100 Continue` before sending the body.
     pub expects_continue: bool,
-    /// How much of the buffer the head takes. What is behind it is data, or the next request.
+    /// The head's length in the buffer. The body or the next request follows.
     pub head_bytes: usize,
     head: Head<'a>,
-    /// What members do not get as it is.
-    without: u128,
+    /// The bitmask of the headers that are not forwarded verbatim.
+    omitted: u128,
     forwarded_for: u128,
-    /// The first line names the host, and members get it in `Host`.
-    names_host: bool,
+    /// The request line has an absolute URL, whose host is forwarded in `Host`.
+    is_absolute_form: bool,
 }
 
 impl<'a> Request<'a> {
-    /// Reads a head from the beginning of a buffer; `None` if it has not arrived whole.
+    /// Parses a head at the start of `buffer`. Returns `None` if it is incomplete.
     ///
-    /// `seen` is how long the buffer was when this function last said `None`, and 0 before that. So a head that arrives byte
-    /// by byte is not read as often.
+    /// `scanned` is the buffer's length when this function last returned `None`, or 0 on the first call. It
+    /// avoids reparsing a head that arrives byte by byte.
     ///
     /// # Errors
-    /// If there is more than one way to read it, or none. Nothing behind it can be understood.
-    pub fn read(buffer: &'a [u8], seen: usize) -> Result<Option<Self>, Refusal> {
-        if !head::has_news(buffer, seen) {
+    /// If the head is malformed or ambiguous. The connection cannot be parsed any further.
+    pub fn read(buffer: &'a [u8], scanned: usize) -> Result<Option<Self>, HeadError> {
+        if !head::should_parse(buffer, scanned) {
             return Ok(None);
         }
-        Self::check(buffer).map_err(Refusal::of_request)
+        Self::parse(buffer).map_err(HeadError::for_request)
     }
 
-    fn check(buffer: &'a [u8]) -> Result<Option<Self>, Fault> {
-        // Some clients end their data with a line break that belongs to nothing (RFC 9112 §2.2).
+    fn parse(buffer: &'a [u8]) -> Result<Option<Self>, Fault> {
+        // Some clients send an extra CRLF after a body (RFC 9112 §2.2).
         let text = buffer.strip_prefix(b"\r\n").unwrap_or(buffer);
         match text {
             [b'\r'] => return Ok(None),
@@ -65,9 +67,9 @@ impl<'a> Request<'a> {
             _ => {}
         }
         let window = head::window(text);
-        let mut room: HeaderSlots<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
+        let mut slots: HeaderSlots<'_> = [const { MaybeUninit::uninit() }; HEADERS_MAX];
         let mut parsed = httparse::Request::new(&mut []);
-        let result = parsed.parse_with_uninit_headers(window, &mut room);
+        let result = parsed.parse_with_uninit_headers(window, &mut slots);
         if result == Err(httparse::Error::Version) && has_other_version(window, parsed.path) {
             return Err(Fault::Version);
         }
@@ -85,34 +87,35 @@ impl<'a> Request<'a> {
         if method == "CONNECT" {
             return Err(Fault::Connect);
         }
-        let version = Version::of(parsed.version);
-        let known = KnownHeader::new(parsed.headers);
-        let hosts = known.set(Name::Host).count_ones();
+        let version = Version::from_minor(parsed.version);
+        let known_headers = KnownHeader::new(parsed.headers);
+        let hosts = known_headers.mask(Name::Host).count_ones();
         if hosts > 1 || (hosts == 0 && version == Version::Http11) {
             return Err(Fault::Host);
         }
-        let target = Target::read(method, parsed.path.unwrap_or_default(), known.values(Name::Host).next())?;
-        let framing = known.framing(version)?.unwrap_or(Framing::Length(0));
-        let connection = known.connection()?;
-        // HTTP/1.0 has neither upgrades nor interim answers (RFC 9110 §7.8 and §10.1.1).
-        let is_new = version == Version::Http11;
-        let upgrade = if is_new && connection.upgrade { known.protocol() } else { None };
-        let expects_continue =
-            is_new && known.values(Name::Expect).any(|value| value.eq_ignore_ascii_case(b"100-continue"));
+        let target =
+            Target::read(method, parsed.path.unwrap_or_default(), known_headers.values(Name::Host).next())?;
+        let framing = known_headers.framing(version)?.unwrap_or(Framing::Length(0));
+        let connection = known_headers.connection()?;
+        // HTTP/1.0 has neither upgrades nor interim responses (RFC 9110 §7.8 and §10.1.1).
+        let is_http11 = version == Version::Http11;
+        let upgrade = if is_http11 && connection.upgrade { known_headers.protocol() } else { None };
+        let expects_continue = is_http11
+            && known_headers.values(Name::Expect).any(|value| value.eq_ignore_ascii_case(b"100-continue"));
 
-        // The coding is written anew, lest a member knows its name in small letters only.
-        let mut without = connection.named | known.set(Name::TransferEncoding);
-        for name in [Name::Connection, Name::Hop, Name::Mimic, Name::ForwardedFor, Name::Forwarded] {
-            without |= known.set(name);
+        // `Transfer-Encoding` is rewritten, in case a member only recognizes `chunked` in lowercase.
+        let mut omitted = connection.hop_by_hop | known_headers.mask(Name::TransferEncoding);
+        for name in [Name::Connection, Name::Hop, Name::Lookalike, Name::ForwardedFor, Name::Forwarded] {
+            omitted |= known_headers.mask(name);
         }
-        if target.names_host {
-            without |= known.set(Name::Host);
+        if target.is_absolute_form {
+            omitted |= known_headers.mask(Name::Host);
         }
         if upgrade.is_none() {
-            without |= known.set(Name::Upgrade);
+            omitted |= known_headers.mask(Name::Upgrade);
         }
-        if !is_new {
-            without |= known.set(Name::Expect);
+        if !is_http11 {
+            omitted |= known_headers.mask(Name::Expect);
         }
         Ok(Self {
             method,
@@ -125,73 +128,76 @@ impl<'a> Request<'a> {
             expects_continue,
             head_bytes: head.text().len(),
             head,
-            without,
-            forwarded_for: known.set(Name::ForwardedFor),
-            names_host: target.names_host,
+            omitted,
+            forwarded_for: known_headers.mask(Name::ForwardedFor),
+            is_absolute_form: target.is_absolute_form,
         })
     }
 
-    /// Names and values, in the order of their arrival, with those that members do not get.
+    /// All header names and values in the order received, including those that are not forwarded.
     pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> + use<'a> {
         self.head.headers()
     }
 
-    /// Whether it may be sent again where nobody knows if a member has carried it out (RFC 9110 §9.2.2).
+    /// Whether the request may be retried when it is unknown if a member processed it (RFC 9110 §9.2.2).
     pub fn is_idempotent(&self) -> bool {
         self.is_safe() || matches!(self.method, "PUT" | "DELETE")
     }
 
-    /// Whether it changes nothing, so that two members may also work on it at the same time (RFC 9110 §9.2.1).
+    /// Whether the method is read-only, so that two members may process the request concurrently (RFC 9110
+    /// §9.2.1).
     pub fn is_safe(&self) -> bool {
         matches!(self.method, "GET" | "HEAD" | "OPTIONS" | "TRACE")
     }
 
-    /// What the answer depends on, for [`Answer::read`](crate::ResponseHead::read). It outlives the buffer.
-    pub fn asked(&self) -> RequestSummary {
+    /// The properties that [`ResponseHead::read`](crate::ResponseHead::read) needs. They do not borrow the
+    /// buffer.
+    pub fn summary(&self) -> RequestSummary {
         RequestSummary {
             upgrades: self.upgrade.is_some(),
             persists: self.persists,
             version: self.version,
-            ..RequestSummary::by(self.method)
+            ..RequestSummary::for_method(self.method)
         }
     }
 
-    /// The head as a member gets it: most of it as it arrived, without what was for this hop.
+    /// The head to send to a member: the original without hop-by-hop headers, plus the forwarding headers.
     ///
-    /// The member's connection persists, whatever the client wants of its own.
+    /// It keeps the member's connection alive even if the client closes its own.
     pub fn for_member<'p>(&self, forwarded: &'p Forwarded) -> Slices<'p>
     where
         'a: 'p,
     {
-        let mut pieces = Slices::default();
+        let mut slices = Slices::default();
         let mut text = self.head.lines();
-        if self.names_host {
+        if self.is_absolute_form {
             let (method, target) = text.split_at(self.method.len() + 1);
-            pieces.push(method);
-            pieces.push(self.target.as_bytes());
+            slices.push(method);
+            slices.push(self.target.as_bytes());
             text = &target[memchr(b' ', target).unwrap_or_default()..];
         }
-        let without = (self.without & !forwarded.passed(self.head)) | forwarded.replaced(self.head);
-        head::pass(text, without, &mut pieces);
-        if self.names_host {
-            pieces.push(b"Host: ");
-            pieces.push(self.host.as_bytes());
-            pieces.push(b"\r\n");
+        let omitted =
+            (self.omitted & !forwarded.passthrough_mask(self.head)) | forwarded.replaced_mask(self.head);
+        head::push_except(text, omitted, &mut slices);
+        if self.is_absolute_form {
+            slices.push(b"Host: ");
+            slices.push(self.host.as_bytes());
+            slices.push(b"\r\n");
         }
         if self.framing == Framing::Chunked {
-            pieces.push(b"Transfer-Encoding: chunked\r\n");
+            slices.push(b"Transfer-Encoding: chunked\r\n");
         }
         if self.upgrade.is_some() {
-            pieces.push(b"Connection: upgrade\r\n");
+            slices.push(b"Connection: upgrade\r\n");
         } else if self.version == Version::Http10 {
-            pieces.push(b"Connection: keep-alive\r\n");
+            slices.push(b"Connection: keep-alive\r\n");
         }
-        forwarded.finish(self.head.values(self.forwarded_for), &mut pieces);
-        pieces
+        forwarded.finish(self.head.values(self.forwarded_for), &mut slices);
+        slices
     }
 }
 
-/// Without the headers, which may hold passwords.
+/// Omits the headers, which may contain credentials.
 impl fmt::Debug for Request<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Request")
@@ -203,8 +209,8 @@ impl fmt::Debug for Request<'_> {
     }
 }
 
-/// Whether what stands behind the target is HTTP of another version.
+/// Whether the target is followed by `HTTP/`, so that a version error means an unsupported version.
 fn has_other_version(window: &[u8], target: Option<&str>) -> bool {
-    let behind = target.map(|target| head::offset(window, target.as_bytes()) + target.len());
-    behind.is_some_and(|behind| window[behind..].starts_with(b" HTTP/"))
+    let target_end = target.map(|target| head::offset(window, target.as_bytes()) + target.len());
+    target_end.is_some_and(|target_end| window[target_end..].starts_with(b" HTTP/"))
 }

@@ -7,17 +7,17 @@ use std::{
 
 use smallvec::SmallVec;
 
-/// Pieces for which no memory is allocated. Most messages take one to four.
+/// The number of slices that are stored without allocating. Most messages need one to four.
 const INLINE: usize = 8;
 
-/// The beginning of a message, for one vectored write. None of its pieces is empty.
+/// The start of a message, for one vectored write. No slice is empty.
 ///
-/// It is a slice of [`IoSlice`]s. Where a write ended early, [`IoSlice::advance_slices`] moves on.
+/// Dereferences to a slice of [`IoSlice`]s. After a partial write, continue with [`IoSlice::advance_slices`].
 #[derive(Debug, Default)]
 pub struct Slices<'a>(SmallVec<[IoSlice<'a>; INLINE]>);
 
 impl<'a> Slices<'a> {
-    /// Adds data behind the others, such as what has already arrived behind the head.
+    /// Appends a slice, such as the body bytes that arrived with the head.
     pub fn push(&mut self, data: &'a [u8]) {
         if !data.is_empty() {
             self.0.push(IoSlice::new(data));

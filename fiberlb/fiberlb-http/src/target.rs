@@ -1,4 +1,4 @@
-//! For whom a request is, and for what: its first line and its `Host` read together.
+//! Determines a request's host and path from its request line and `Host` header.
 
 use std::{mem, net::Ipv6Addr};
 
@@ -6,38 +6,38 @@ use memchr::memchr;
 
 use crate::Fault;
 
-/// What a member gets to hear.
+/// The host and path that are forwarded to the member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Target<'a> {
     /// Path and query, or `*`.
     pub(crate) path: &'a str,
-    /// Name or address, with the port if one was given; empty if nothing says.
+    /// The host name or address, with the port if one was given. Empty if the request has no host.
     pub(crate) host: &'a str,
-    /// The first line names the host, so `Host` does not count (RFC 9112 §3.2.2).
-    pub(crate) names_host: bool,
+    /// The request line has an absolute URL, which overrides `Host` (RFC 9112 §3.2.2).
+    pub(crate) is_absolute_form: bool,
 }
 
 impl<'a> Target<'a> {
-    /// Reads the target of a method beside the only `Host` that there is.
+    /// Parses a request target together with the request's single `Host` value, if any.
     pub(crate) fn read(method: &str, target: &'a str, host: Option<&'a [u8]>) -> Result<Self, Fault> {
         let host = match host {
             Some(host) => std::str::from_utf8(host).ok().filter(|host| is_host(host)).ok_or(Fault::Host)?,
             None => "",
         };
-        // Some take `#` for the end of the target.
+        // Some parsers treat `#` as the end of the target.
         if !target.is_ascii() || memchr(b'#', target.as_bytes()).is_some() {
             return Err(Fault::Target);
         }
         if target.starts_with('/') || (target == "*" && method == "OPTIONS") {
-            return Ok(Self { path: target, host, names_host: false });
+            return Ok(Self { path: target, host, is_absolute_form: false });
         }
-        let (host, path) = url(method, target).ok_or(Fault::Target)?;
-        Ok(Self { path, host, names_host: true })
+        let (host, path) = parse_absolute_url(method, target).ok_or(Fault::Target)?;
+        Ok(Self { path, host, is_absolute_form: true })
     }
 }
 
-/// Host and path of a whole URL.
-fn url<'a>(method: &str, target: &'a str) -> Option<(&'a str, &'a str)> {
+/// Splits an absolute URL into host and path.
+fn parse_absolute_url<'a>(method: &str, target: &'a str) -> Option<(&'a str, &'a str)> {
     let (scheme, rest) = target.split_once("://")?;
     let is_http = scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
     let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -50,31 +50,31 @@ fn url<'a>(method: &str, target: &'a str) -> Option<(&'a str, &'a str)> {
     (is_http && is_host(host)).then_some((host, path))
 }
 
-/// Whether a text is a host with a port or without: a name as they are in use, or an address.
+/// Whether `text` is a conventional host name or an IP address, with an optional port.
 ///
-/// An empty one is legal, but nginx refuses it where others take it.
+/// An empty host is legal but is rejected, because nginx rejects it while other servers accept it.
 fn is_host(text: &str) -> bool {
-    let (is_known, port) = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
+    let (is_valid_host, port) = match text.strip_prefix('[').and_then(|text| text.split_once(']')) {
         Some((address, port)) => (address.parse::<Ipv6Addr>().is_ok(), port),
         None => {
             let (name, port) = text.split_at(memchr(b':', text.as_bytes()).unwrap_or(text.len()));
             (is_name(name), port)
         }
     };
-    is_known && (port.is_empty() || port.strip_prefix(':').is_some_and(is_port))
+    is_valid_host && (port.is_empty() || port.strip_prefix(':').is_some_and(is_port))
 }
 
-/// Whether a text has letters, digits, `-` and `_`, and dots of which each stands behind one of them.
+/// Whether `text` consists of non-empty labels of letters, digits, `-` and `_`, separated or ended by dots.
 fn is_name(text: &str) -> bool {
     let mut last = b'.';
-    let is_in_place = |byte: u8| {
-        let before = mem::replace(&mut last, byte);
-        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_') || (byte == b'.' && before != b'.')
+    let is_allowed = |byte: u8| {
+        let previous = mem::replace(&mut last, byte);
+        byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_') || (byte == b'.' && previous != b'.')
     };
-    !text.is_empty() && text.bytes().all(is_in_place)
+    !text.is_empty() && text.bytes().all(is_allowed)
 }
 
-/// Whether a text is a port, or empty: then it is that of the scheme.
+/// Whether `text` is a port number, or empty for the scheme's default port.
 fn is_port(text: &str) -> bool {
     text.is_empty() || (text.parse::<u16>().is_ok() && !text.starts_with('+'))
 }
@@ -89,7 +89,7 @@ mod tests {
         for host in hosts {
             assert!(is_host(host), "{host:?}");
         }
-        let others = [
+        let invalid = [
             "",
             ".",
             ".a",
@@ -115,21 +115,21 @@ mod tests {
             "a;b",
             "a\"",
         ];
-        for host in others {
+        for host in invalid {
             assert!(!is_host(host), "{host:?}");
         }
     }
 
     #[test]
-    fn a_url_says_more_than_host() {
+    fn absolute_url_overrides_host_header() {
         let target = Target::read("GET", "http://a.example:81/b?c", Some(b"b.example")).unwrap();
-        assert_eq!(target, Target { path: "/b?c", host: "a.example:81", names_host: true });
+        assert_eq!(target, Target { path: "/b?c", host: "a.example:81", is_absolute_form: true });
         assert_eq!(Target::read("GET", "HTTPS://a", Some(b"b")).unwrap().path, "/");
         assert_eq!(Target::read("OPTIONS", "http://a", None).unwrap().path, "*");
     }
 
     #[test]
-    fn a_target_must_be_one() {
+    fn invalid_targets_are_rejected() {
         let targets = [
             ("GET", "*"),
             ("GET", "a"),

@@ -1,41 +1,44 @@
-//! The data of a message taken apart, for a hop whose other side has no chunks, as in HTTP/2.
+//! Splits a body into data, framing and trailers, for forwarding over a protocol without chunked encoding,
+//! such as HTTP/2.
 
 use memchr::memchr;
 
-use super::{Body, Place};
+use super::{Body, State};
 use crate::{Fault, name::Name};
 
-/// What a part of a message's data is.
+/// The kind of a body segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Data itself.
+    /// Payload data.
     Data,
-    /// Sizes of chunks, and the line breaks behind them.
+    /// A chunk's size line or trailing line break.
     Framing,
     /// Trailers, if there are any, and the empty line that ends the message.
     Trailers,
 }
 
 impl Body {
-    /// Whether the next part is data. A caller that can pass on only so much offers no more of it.
+    /// Whether the next segment is payload data. A caller under flow control can then limit the input that it
+    /// passes.
     pub fn is_in_data(&self) -> bool {
-        matches!(self.0, Place::Last(1..) | Place::Chunk(_) | Place::UntilClose)
+        matches!(self.0, State::Remaining(1..) | State::Chunk(_) | State::UntilClose)
     }
 
-    /// Takes the next part of what has arrived, and says how long it is; `None` if it is not there whole, or the message is over.
+    /// Consumes the next segment of `input`, and returns its kind and length. Returns `None` if more input is
+    /// needed or the body is complete.
     ///
     /// # Errors
     /// As for [`take`](Self::take).
-    pub fn take_part(&mut self, arrived: &[u8]) -> Result<Option<(Part, usize)>, Fault> {
+    pub fn take_part(&mut self, input: &[u8]) -> Result<Option<(Part, usize)>, Fault> {
         let part = match self.0 {
             _ if self.is_in_data() => Part::Data,
-            Place::Trailers => Part::Trailers,
+            State::Trailers => Part::Trailers,
             _ => Part::Framing,
         };
-        Ok(self.step(arrived)?.map(|bytes| (part, bytes)))
+        Ok(self.step(input)?.map(|bytes| (part, bytes)))
     }
 
-    /// Names and values in a part that is [`Part::Trailers`].
+    /// Parses the fields of a [`Part::Trailers`] segment.
     pub fn trailers(part: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
         part.split(|byte| *byte == b'\n').filter_map(|line| {
             let (name, value) = line.split_at(memchr(b':', line)?);
@@ -43,7 +46,7 @@ impl Body {
         })
     }
 
-    /// Whether a trailer of this name is let pass.
+    /// Whether a trailer with this name may be forwarded.
     pub fn may_trail(name: &str) -> bool {
         Name::may_trail(name)
     }
@@ -55,7 +58,7 @@ mod tests {
     use crate::Framing;
 
     #[test]
-    fn chunks_are_taken_apart() {
+    fn take_part_splits_chunked_body() {
         let mut rest = &b"3\r\nabc\r\n0\r\ngrpc-status: 0\r\nx-a:b:c\r\n\r\nHTTP/1.1"[..];
         let mut body = Body::new(Framing::Chunked);
         let mut parts = Vec::new();
@@ -75,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn trailers_that_mean_something_to_a_hop_do_not_pass() {
+    fn framing_and_proxy_headers_are_not_valid_trailers() {
         assert!(Body::may_trail("grpc-status"));
         assert!(!Body::may_trail("content-length") && !Body::may_trail("x_forwarded_for"));
         assert!(!Body::may_trail("x-ssl-client-has-cert"));

@@ -1,11 +1,11 @@
-//! Answers of members and what clients get of them, and our own.
+//! Parsing and forwarding of member responses, and the proxy's own error responses.
 
-use fiberlb_http::{Fault, Framing, Refusal, Reply, Request, RequestSummary, ResponseHead};
+use fiberlb_http::{Fault, Framing, HeadError, Reply, Request, RequestSummary, ResponseHead};
 
-use crate::written;
+use crate::join_slices;
 
-/// Requests to which the answers below belong, by their first letter.
-const ASKED: [(char, &str); 5] = [
+/// The requests that the tables below refer to by a one-character key.
+const REQUESTS: [(char, &str); 5] = [
     ('G', "GET / HTTP/1.1\r\nHost: a\r\n\r\n"),
     ('H', "HEAD / HTTP/1.1\r\nHost: a\r\n\r\n"),
     ('U', "GET / HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n"),
@@ -13,22 +13,22 @@ const ASKED: [(char, &str); 5] = [
     ('0', "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n"),
 ];
 
-/// What was asked, what a member answers and the client gets as it is, and where the data ends.
+/// The request key, a response that is forwarded unchanged, and its framing.
 const UNCHANGED: &[(char, &str, Framing)] = &[
     ('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", Framing::Length(5)),
     ('G', "HTTP/1.1 200\r\nTransfer-Encoding: Chunked\r\n\r\n", Framing::Chunked),
     ('G', "HTTP/1.1 999 \r\nContent-Length: 0\r\n\r\n", Framing::Length(0)),
-    // No data follows, whatever the headers say.
+    // These have no body, regardless of their headers.
     ('G', "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n", Framing::Length(0)),
     ('H', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n", Framing::Length(0)),
     ('H', "HTTP/1.1 200 OK\r\n\r\n", Framing::Length(0)),
-    // Headers of requests mean nothing here.
+    // Request headers are not interpreted in a response.
     ('G', "HTTP/1.1 204 No Content\r\nHost: a\r\nHost: b\r\nX-Forwarded-For: c\r\n\r\n", Framing::Length(0)),
     // An upgrade that was declined.
     ('U', "HTTP/1.1 400 Bad Request\r\nContent-Length: 5\r\n\r\n", Framing::Length(5)),
 ];
 
-/// What was asked, what a member answers, what the client gets instead, and where the data ends.
+/// The request key, the member's response, the head that the client receives, and the framing.
 const CHANGED: &[(char, &str, &str, Framing)] = &[
     (
         'G',
@@ -42,9 +42,9 @@ const CHANGED: &[(char, &str, &str, Framing)] = &[
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n",
         Framing::Length(5),
     ),
-    // Without a length, the data ends with the connection, and so does the client's.
+    // Without a length, the body is close-delimited, so the client's connection closes too.
     ('G', "HTTP/1.1 200 OK\r\n\r\n", "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n", Framing::UntilClose),
-    // Where no data can follow, no length is passed that would promise some.
+    // Framing headers are dropped from responses that cannot have a body.
     (
         'G',
         "HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n",
@@ -57,7 +57,7 @@ const CHANGED: &[(char, &str, &str, Framing)] = &[
         "HTTP/1.1 103 Early Hints\r\nLink: a\r\n\r\n",
         Framing::Length(0),
     ),
-    // Other protocols.
+    // Protocol upgrades.
     (
         'U',
         "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n",
@@ -70,7 +70,7 @@ const CHANGED: &[(char, &str, &str, Framing)] = &[
         "HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nContent-Length: 0\r\nConnection: upgrade, close\r\n\r\n",
         Framing::Length(0),
     ),
-    // What the client has to know of its connection.
+    // The `Connection` header for the client.
     (
         'L',
         "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n",
@@ -92,8 +92,8 @@ const CHANGED: &[(char, &str, &str, Framing)] = &[
     ('0', "HTTP/1.1 100 Continue\r\n\r\n", "", Framing::Length(0)),
 ];
 
-/// What was asked, and answers that nobody can be given.
-const REFUSED: &[(char, &str, Fault)] = &[
+/// The request key, a response that must be rejected, and the reason.
+const REJECTED: &[(char, &str, Fault)] = &[
     ('G', "\r\nHTTP/1.1 200 OK\r\n\r\n", Fault::FirstLine),
     ('G', "HTTP/2 200\r\n\r\n", Fault::FirstLine),
     ('G', "HTTP/1.1 20 OK\r\n\r\n", Fault::FirstLine),
@@ -116,85 +116,85 @@ const REFUSED: &[(char, &str, Fault)] = &[
     ('U', "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n", Fault::Switch),
 ];
 
-fn asked(by: char) -> RequestSummary {
-    let (_, request) = ASKED.iter().find(|(name, _)| *name == by).unwrap();
-    Request::read(request.as_bytes(), 0).unwrap().unwrap().asked()
+fn request_summary(key: char) -> RequestSummary {
+    let (_, request) = REQUESTS.iter().find(|(name, _)| *name == key).unwrap();
+    Request::read(request.as_bytes(), 0).unwrap().unwrap().summary()
 }
 
 #[test]
-fn an_answer_passes_as_the_client_can_read_it() {
-    let unchanged = UNCHANGED.iter().map(|(by, head, framing)| (by, head, head, framing));
-    let changed = CHANGED.iter().map(|(by, arrived, expected, framing)| (by, arrived, expected, framing));
-    for (by, arrived, expected, framing) in unchanged.chain(changed) {
-        let answer = ResponseHead::read(arrived.as_bytes(), 0, asked(*by)).unwrap().unwrap();
-        assert_eq!(written(&answer.for_client()), *expected, "{by} {arrived:?}");
-        assert_eq!((answer.framing, answer.head_bytes), (*framing, arrived.len()), "{by} {arrived:?}");
+fn responses_are_rewritten_for_the_client() {
+    let unchanged = UNCHANGED.iter().map(|(key, head, framing)| (key, head, head, framing));
+    let changed = CHANGED.iter().map(|(key, received, expected, framing)| (key, received, expected, framing));
+    for (key, received, expected, framing) in unchanged.chain(changed) {
+        let response = ResponseHead::read(received.as_bytes(), 0, request_summary(*key)).unwrap().unwrap();
+        assert_eq!(join_slices(&response.for_client()), *expected, "{key} {received:?}");
+        assert_eq!((response.framing, response.head_bytes), (*framing, received.len()), "{key} {received:?}");
     }
 }
 
 #[test]
-fn an_answer_with_two_readings_is_refused() {
-    for (by, arrived, fault) in REFUSED {
-        let refusal = Refusal { fault: *fault, reply: Reply::BadGateway };
+fn ambiguous_responses_are_rejected() {
+    for (key, received, fault) in REJECTED {
+        let error = HeadError { fault: *fault, reply: Reply::BadGateway };
         assert_eq!(
-            ResponseHead::read(arrived.as_bytes(), 0, asked(*by)).unwrap_err(),
-            refusal,
-            "{by} {arrived:?}"
+            ResponseHead::read(received.as_bytes(), 0, request_summary(*key)).unwrap_err(),
+            error,
+            "{key} {received:?}"
         );
     }
 }
 
 #[test]
-fn connections_go_on_where_both_sides_know_where_the_answer_ends() {
-    let keeps = |by, head: &str| {
-        let answer = ResponseHead::read(head.as_bytes(), 0, asked(by)).unwrap().unwrap();
-        (answer.keeps_member, answer.keeps_client)
+fn connection_reuse_follows_framing_and_headers() {
+    let reusable = |key, head: &str| {
+        let response = ResponseHead::read(head.as_bytes(), 0, request_summary(key)).unwrap().unwrap();
+        (response.keeps_member, response.keeps_client)
     };
-    assert_eq!(keeps('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), (true, true));
-    assert_eq!(keeps('L', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), (true, false));
+    assert_eq!(reusable('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), (true, true));
+    assert_eq!(reusable('L', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n"), (true, false));
     assert_eq!(
-        keeps('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\n"),
+        reusable('G', "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nConnection: close\r\n\r\n"),
         (false, true)
     );
-    assert_eq!(keeps('G', "HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\n"), (false, true));
+    assert_eq!(reusable('G', "HTTP/1.0 200 OK\r\nContent-Length: 5\r\n\r\n"), (false, true));
     assert_eq!(
-        keeps('0', "HTTP/1.0 200 OK\r\nContent-Length: 5\r\nConnection: Keep-Alive\r\n\r\n"),
+        reusable('0', "HTTP/1.0 200 OK\r\nContent-Length: 5\r\nConnection: Keep-Alive\r\n\r\n"),
         (true, true)
     );
-    assert_eq!(keeps('G', "HTTP/1.1 200 OK\r\n\r\n"), (false, false));
+    assert_eq!(reusable('G', "HTTP/1.1 200 OK\r\n\r\n"), (false, false));
 }
 
 #[test]
-fn who_ends_a_connection_says_so() {
+fn clearing_keeps_client_adds_connection_close() {
     let head = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n";
-    let mut answer = ResponseHead::read(head, 0, RequestSummary::by("GET")).unwrap().unwrap();
-    assert_eq!(answer.for_client().len(), 1);
-    answer.keeps_client = false;
-    assert!(written(&answer.for_client()).ends_with("\r\nConnection: close\r\n\r\n"));
+    let mut response = ResponseHead::read(head, 0, RequestSummary::for_method("GET")).unwrap().unwrap();
+    assert_eq!(response.for_client().len(), 1);
+    response.keeps_client = false;
+    assert!(join_slices(&response.for_client()).ends_with("\r\nConnection: close\r\n\r\n"));
 }
 
 #[test]
-fn headers_of_ours_stand_behind_those_of_the_member() {
-    for (by, end) in [('G', ""), ('L', "Connection: close\r\n"), ('0', "Connection: keep-alive\r\n")] {
+fn added_headers_follow_member_headers() {
+    for (key, end) in [('G', ""), ('L', "Connection: close\r\n"), ('0', "Connection: keep-alive\r\n")] {
         let head = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n";
-        let arrived = format!("{head}\r\n");
-        let answer = ResponseHead::read(arrived.as_bytes(), 0, asked(by)).unwrap().unwrap();
-        let added = written(&answer.for_client_with("X-Own: 1\r\n"));
-        assert_eq!(added, format!("{head}X-Own: 1\r\n{end}\r\n"));
+        let received = format!("{head}\r\n");
+        let response = ResponseHead::read(received.as_bytes(), 0, request_summary(key)).unwrap().unwrap();
+        let output = join_slices(&response.for_client_with("X-Own: 1\r\n"));
+        assert_eq!(output, format!("{head}X-Own: 1\r\n{end}\r\n"));
     }
 }
 
 #[test]
-fn header_of_ours_takes_the_place_of_the_members() {
+fn leave_out_replaces_member_header() {
     let head = b"HTTP/1.1 200 OK\r\nX-Own: 1\r\nContent-Length: 5\r\nx-own: 2\r\n\r\n";
-    let mut answer = ResponseHead::read(head, 0, RequestSummary::by("GET")).unwrap().unwrap();
-    answer.leave_out("X-Own");
+    let mut response = ResponseHead::read(head, 0, RequestSummary::for_method("GET")).unwrap().unwrap();
+    response.leave_out("X-Own");
     let expected = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-Own: 3\r\n\r\n";
-    assert_eq!(written(&answer.for_client_with("X-Own: 3\r\n")), expected);
+    assert_eq!(join_slices(&response.for_client_with("X-Own: 3\r\n")), expected);
 }
 
 #[test]
-fn our_own_answers_are_whole() {
+fn built_in_replies_are_well_formed() {
     for reply in [
         Reply::BadRequest,
         Reply::RequestTimeout,
@@ -205,11 +205,12 @@ fn our_own_answers_are_whole() {
         Reply::GatewayTimeout,
         Reply::VersionNotSupported,
     ] {
-        let answer = ResponseHead::read(reply.bytes(), 0, RequestSummary::by("GET")).unwrap().unwrap();
-        assert_eq!((answer.status, answer.keeps_member), (reply.status(), false));
-        let data = &reply.bytes()[answer.head_bytes..];
-        assert_eq!(answer.framing, Framing::Length(data.len().try_into().unwrap()), "{reply:?}");
-        assert_eq!(reply.head(), &reply.bytes()[..answer.head_bytes]);
+        let response =
+            ResponseHead::read(reply.bytes(), 0, RequestSummary::for_method("GET")).unwrap().unwrap();
+        assert_eq!((response.status, response.keeps_member), (reply.status(), false));
+        let data = &reply.bytes()[response.head_bytes..];
+        assert_eq!(response.framing, Framing::Length(data.len().try_into().unwrap()), "{reply:?}");
+        assert_eq!(reply.head(), &reply.bytes()[..response.head_bytes]);
     }
 }
 
@@ -218,8 +219,9 @@ fn sloppy_chunks_are_transcoded_however_they_are_split() {
     let sloppy = b"2  \r\nok\r\n1 ;a=b\n\n\n0\n\n";
     for (is_chunked, expected) in [(true, "2\r\nok\r\n1\r\n\n\r\n0\r\n\r\n"), (false, "ok\n")] {
         for size in 1..=sloppy.len() {
-            let (mut body, mut buffer, mut output) =
-                (fiberlb_http::Body::new(Framing::Chunked), Vec::new(), Vec::new());
+            let mut body = fiberlb_http::Body::new(Framing::Chunked);
+            let mut buffer = Vec::new();
+            let mut output = Vec::new();
             for packet in sloppy.chunks(size) {
                 buffer.extend_from_slice(packet);
                 buffer.drain(..body.transcode(&buffer, is_chunked, &mut output).unwrap());

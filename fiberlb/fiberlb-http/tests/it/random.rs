@@ -1,6 +1,6 @@
-//! Requests and chunks that nobody would write, cut into packets anywhere.
+//! Property tests with random requests and chunked bodies, split at arbitrary points.
 
-use fiberlb_http::{Body, Framing, Refusal, Request, RequestSummary, ResponseHead};
+use fiberlb_http::{Body, Framing, HeadError, Request, RequestSummary, ResponseHead};
 use proptest::{
     collection::vec,
     prelude::*,
@@ -9,7 +9,7 @@ use proptest::{
     test_runner::TestRunner,
 };
 
-use crate::{forwarded, written};
+use crate::{forwarded, join_slices};
 
 const FIRST_LINES: [&str; 8] = [
     "GET / HTTP/1.1",
@@ -22,7 +22,7 @@ const FIRST_LINES: [&str; 8] = [
     "\r\nHEAD / HTTP/1.1",
 ];
 
-/// Lines that most requests may have. Those of `X-Any` mean nothing to anybody.
+/// Valid header lines. `X-Any` has no special meaning.
 const LINES: [&str; 16] = [
     "X-Any: 1",
     "x-any:2 ",
@@ -45,7 +45,7 @@ const LINES: [&str; 16] = [
 const FRAMINGS: [&str; 4] =
     ["", "Content-Length: 5\r\n", "transfer-encoding: Chunked\r\n", "Content-Length: 0\r\n"];
 
-/// Lines with which no request passes.
+/// Header lines that make any request invalid.
 const BAD_LINES: [&str; 6] = [
     "Host: b",
     "Content-Length: 5, 5",
@@ -55,7 +55,7 @@ const BAD_LINES: [&str; 6] = [
     "X-Any: a\nb: c",
 ];
 
-/// A whole head, which is fine more often than not, and the beginning of something else.
+/// A complete head, usually valid, followed by the start of another request.
 fn head() -> impl Strategy<Value = String> {
     let line = prop_oneof![30 => select(&LINES[..]), 1 => select(&BAD_LINES[..])];
     let parts = (select(&FIRST_LINES[..]), select(&FRAMINGS[..]), vec(line, 0..10), any::<Index>());
@@ -65,7 +65,7 @@ fn head() -> impl Strategy<Value = String> {
     })
 }
 
-/// Where a text is cut, and its end.
+/// The sorted end offsets of the packets, including the total length.
 fn ends(cuts: &[Index], bytes: usize) -> Vec<usize> {
     let mut ends: Vec<_> = cuts.iter().map(|cut| cut.index(bytes)).collect();
     ends.push(bytes);
@@ -73,106 +73,111 @@ fn ends(cuts: &[Index], bytes: usize) -> Vec<usize> {
     ends
 }
 
-/// What a reading comes to: the head as a member gets it, its length, and where the data ends.
-fn reading(read: Result<Option<Request<'_>>, Refusal>) -> Option<Result<(String, usize, Framing), Refusal>> {
-    let known = |request: Request<'_>| {
-        (written(&request.for_member(&forwarded())), request.head_bytes, request.framing)
+/// Reduces a parse result to the forwarded head, the original head's length, and the framing.
+fn parse_outcome(
+    result: Result<Option<Request<'_>>, HeadError>,
+) -> Option<Result<(String, usize, Framing), HeadError>> {
+    let summarize = |request: Request<'_>| {
+        (join_slices(&request.for_member(&forwarded())), request.head_bytes, request.framing)
     };
-    read.map(|request| request.map(known)).transpose()
+    result.map(|request| request.map(summarize)).transpose()
 }
 
-/// Headers that are nobody's business but the member's.
-fn others<'a>(request: &Request<'a>) -> Vec<(&'a str, &'a [u8])> {
+/// The `X-Any` headers, which must be forwarded unchanged.
+fn opaque_headers<'a>(request: &Request<'a>) -> Vec<(&'a str, &'a [u8])> {
     request.headers().filter(|(name, _)| name.eq_ignore_ascii_case("x-any")).collect()
 }
 
-fn has_name(request: &Request<'_>, wanted: &str) -> bool {
-    request.headers().any(|(name, _)| name.eq_ignore_ascii_case(wanted))
+fn has_name(request: &Request<'_>, header_name: &str) -> bool {
+    request.headers().any(|(name, _)| name.eq_ignore_ascii_case(header_name))
 }
 
-/// Reads bytes as everything that they could be.
+/// Parses the bytes as a request, a response and a chunked body.
 fn read_all(bytes: &[u8]) {
-    if let Some(Ok((head, _, _))) = reading(Request::read(bytes, 0)) {
+    if let Some(Ok((head, _, _))) = parse_outcome(Request::read(bytes, 0)) {
         assert!(head.ends_with("\r\n\r\n"));
     }
     for method in ["GET", "HEAD"] {
-        if let Ok(Some(answer)) = ResponseHead::read(bytes, 0, RequestSummary::by(method)) {
-            assert!(!answer.for_client().is_empty());
+        if let Ok(Some(response)) = ResponseHead::read(bytes, 0, RequestSummary::for_method(method)) {
+            assert!(!response.for_client().is_empty());
         }
     }
-    if let Ok(taken) = Body::new(Framing::Chunked).take(bytes) {
-        assert!(taken <= bytes.len());
+    if let Ok(consumed) = Body::new(Framing::Chunked).take(bytes) {
+        assert!(consumed <= bytes.len());
     }
 }
 
 proptest! {
     #[test]
-    fn a_request_is_the_same_however_it_is_cut(head in head(), cuts in vec(any::<Index>(), 0..8)) {
-        let whole = reading(Request::read(head.as_bytes(), 0));
+    fn request_parsing_is_independent_of_splits(head in head(), cuts in vec(any::<Index>(), 0..8)) {
+        let whole = parse_outcome(Request::read(head.as_bytes(), 0));
         prop_assert!(whole.is_some());
-        let (mut cut, mut seen) = (None, 0);
+        let mut cut = None;
+        let mut scanned = 0;
         for end in ends(&cuts, head.len()) {
             if cut.is_none() {
-                cut = reading(Request::read(&head.as_bytes()[..end], seen));
-                seen = end;
+                cut = parse_outcome(Request::read(&head.as_bytes()[..end], scanned));
+                scanned = end;
             }
         }
         prop_assert_eq!(cut, whole);
     }
 
     #[test]
-    fn a_member_reads_the_same_request_without_what_was_for_this_hop(head in head()) {
+    fn forwarded_request_is_equivalent_without_hop_by_hop_headers(head in head()) {
         let Ok(Some(request)) = Request::read(head.as_bytes(), 0) else { return Ok(()) };
-        let sent = written(&request.for_member(&forwarded()));
-        let read = Request::read(sent.as_bytes(), 0).unwrap().unwrap();
-        prop_assert_eq!(read.head_bytes, sent.len());
-        prop_assert_eq!((read.method, read.target, read.host), (request.method, request.target, request.host));
-        prop_assert_eq!((read.version, read.framing), (request.version, request.framing));
-        prop_assert_eq!((read.upgrade, read.expects_continue), (request.upgrade, request.expects_continue));
-        prop_assert!(read.persists);
-        prop_assert_eq!(others(&read), others(&request));
-        prop_assert!(!(has_name(&read, "Content-Length") && has_name(&read, "Transfer-Encoding")));
+        let encoded = join_slices(&request.for_member(&forwarded()));
+        let reparsed = Request::read(encoded.as_bytes(), 0).unwrap().unwrap();
+        prop_assert_eq!(reparsed.head_bytes, encoded.len());
+        prop_assert_eq!((reparsed.method, reparsed.target, reparsed.host), (request.method, request.target, request.host));
+        prop_assert_eq!((reparsed.version, reparsed.framing), (request.version, request.framing));
+        prop_assert_eq!((reparsed.upgrade, reparsed.expects_continue), (request.upgrade, request.expects_continue));
+        prop_assert!(reparsed.persists);
+        prop_assert_eq!(opaque_headers(&reparsed), opaque_headers(&request));
+        prop_assert!(!(has_name(&reparsed, "Content-Length") && has_name(&reparsed, "Transfer-Encoding")));
         for name in ["Keep-Alive", "TE", "Proxy-Connection", "Content_Length"] {
-            prop_assert!(!has_name(&read, name), "{} in {:?}", name, sent);
+            prop_assert!(!has_name(&reparsed, name), "{} in {:?}", name, encoded);
         }
-        prop_assert_eq!(has_name(&read, "Upgrade"), request.upgrade.is_some());
+        prop_assert_eq!(has_name(&reparsed, "Upgrade"), request.upgrade.is_some());
     }
 
     #[test]
-    fn chunks_pass_as_they_are_however_they_are_cut(
+    fn chunks_are_forwarded_verbatim_for_any_split(
         chunks in vec(vec(any::<u8>(), 1..40), 0..6), cuts in vec(any::<Index>(), 0..12),
     ) {
-        let mut sent: Vec<u8> = Vec::new();
+        let mut encoded: Vec<u8> = Vec::new();
         for chunk in &chunks {
-            sent.extend(format!("{:X};a=b\r\n", chunk.len()).into_bytes());
-            sent.extend(chunk);
-            sent.extend(b"\r\n");
+            encoded.extend(format!("{:X};a=b\r\n", chunk.len()).into_bytes());
+            encoded.extend(chunk);
+            encoded.extend(b"\r\n");
         }
-        sent.extend(b"0\r\nX-Sum: 1\r\n\r\n");
-        let length = sent.len();
-        sent.extend(b"GET /");
+        encoded.extend(b"0\r\nX-Sum: 1\r\n\r\n");
+        let length = encoded.len();
+        encoded.extend(b"GET /");
 
-        let (mut buffer, mut passed): (Vec<u8>, Vec<u8>) = (Vec::new(), Vec::new());
-        let (mut body, mut from) = (Body::new(Framing::Chunked), 0);
-        for end in ends(&cuts, sent.len()) {
-            buffer.extend(&sent[from..end]);
+        let mut buffer: Vec<u8> = Vec::new();
+        let mut output: Vec<u8> = Vec::new();
+        let mut body = Body::new(Framing::Chunked);
+        let mut from = 0;
+        for end in ends(&cuts, encoded.len()) {
+            buffer.extend(&encoded[from..end]);
             from = end;
-            let taken = body.take(&buffer).unwrap();
-            passed.extend(buffer.drain(..taken));
+            let consumed = body.take(&buffer).unwrap();
+            output.extend(buffer.drain(..consumed));
         }
         prop_assert!(body.is_complete());
-        prop_assert_eq!(&passed, &sent[..length]);
+        prop_assert_eq!(&output, &encoded[..length]);
         prop_assert_eq!(buffer, b"GET /");
     }
 
     #[test]
-    fn no_bytes_panic(bytes in vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..200)) {
         read_all(&bytes);
     }
 
     #[test]
-    fn no_changed_byte_panics(head in head(), at in any::<Index>(), byte in any::<u8>(), is_answer in any::<bool>()) {
-        let text = if is_answer { format!("HTTP/1.1 200 {head}") } else { head };
+    fn corrupted_head_does_not_panic(head in head(), at in any::<Index>(), byte in any::<u8>(), is_response in any::<bool>()) {
+        let text = if is_response { format!("HTTP/1.1 200 {head}") } else { head };
         let mut bytes = text.into_bytes();
         let at = at.index(bytes.len());
         bytes[at] = byte;
@@ -181,9 +186,9 @@ proptest! {
 }
 
 #[test]
-fn most_random_heads_are_read() {
+fn generator_yields_valid_and_invalid_heads() {
     let mut runner = TestRunner::deterministic();
     let heads = (0..1_000).map(|_| head().new_tree(&mut runner).unwrap().current());
-    let read = heads.filter(|head| Request::read(head.as_bytes(), 0).is_ok()).count();
-    assert!((300..950).contains(&read), "{read}");
+    let accepted = heads.filter(|head| Request::read(head.as_bytes(), 0).is_ok()).count();
+    assert!((300..950).contains(&accepted), "{accepted}");
 }

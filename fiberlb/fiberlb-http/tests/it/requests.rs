@@ -1,14 +1,14 @@
-//! Requests that programs read differently, or that are odd and legal, with the verdict on each.
+//! Ambiguous requests, which must be rejected, and unusual but valid ones, which must be forwarded.
 
 use fiberlb_http::{
-    Fault, Forwarded, Framing, HEAD_BYTES_MAX, HEADERS_MAX, Refusal, Reply, Request, Version,
+    Fault, Forwarded, Framing, HEAD_BYTES_MAX, HEADERS_MAX, HeadError, Reply, Request, Version,
 };
 
-use crate::{ADDED, forwarded, written};
+use crate::{ADDED, forwarded, join_slices};
 
-/// Whole requests. Each is refused, most of them since somebody would take them.
+/// Complete requests that must be rejected, mostly because some other parser would accept them.
 const HEADS: &[(&str, Fault)] = &[
-    // Lines that end in LF alone: a head is longer to who needs CRLF.
+    // Bare LF line endings: a parser that requires CRLF sees a longer head.
     ("GET / HTTP/1.1\nHost: a\n\n", Fault::LineBreak),
     ("GET / HTTP/1.1\r\nHost: a\n\r\n", Fault::LineBreak),
     ("GET / HTTP/1.1\r\nHost: a\r\n\n", Fault::LineBreak),
@@ -16,7 +16,8 @@ const HEADS: &[(&str, Fault)] = &[
     ("GET / HTTP/1.1\rHost: a\r\n\r\n", Fault::LineBreak),
     ("\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
     ("\r\n\r\nGET / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
-    // White space in the first line: some split it at any, some take the last word for the version.
+    // Whitespace in the request line: some parsers split at any whitespace, and some take the last token as
+    // the version.
     (" GET / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
     ("GET  / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
     ("GET /  HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
@@ -24,25 +25,25 @@ const HEADS: &[(&str, Fault)] = &[
     ("GET /a b HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
     ("GET / HTTP/1.1 \r\nHost: a\r\n\r\n", Fault::LineBreak),
     ("GET /a\0b HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
-    // Other protocols, HTTP's other versions among them.
+    // Other protocols and other HTTP versions.
     ("\u{16}\u{3}\u{1}\u{2}\0", Fault::FirstLine),
     ("GET /\r\n\r\n", Fault::FirstLine),
     ("GET / http/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
     ("GET / HTTP/1.2\r\nHost: a\r\n\r\n", Fault::Version),
     ("GET / HTTP/1.10\r\nHost: a\r\n\r\n", Fault::LineBreak),
     ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", Fault::Version),
-    // Methods that are HEAD or GET to who does not mind the case.
+    // Methods that a case-insensitive parser reads as HEAD or GET.
     ("get / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Method),
     ("Head / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Method),
     ("GE(T / HTTP/1.1\r\nHost: a\r\n\r\n", Fault::FirstLine),
-    // Targets that end at different places, or name another host than it seems.
+    // Targets with an ambiguous end or a misleading host.
     ("GET a HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
     ("GET * HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
     ("GET /a#b HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
     ("GET /ü HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
     ("GET http://b@a/ HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
     ("GET ftp://a/ HTTP/1.1\r\nHost: a\r\n\r\n", Fault::Target),
-    // Hosts: the first counts for some, the last for others.
+    // Missing, invalid or repeated hosts. Some parsers use the first, and others the last.
     ("GET / HTTP/1.1\r\n\r\n", Fault::Host),
     ("GET http://a/ HTTP/1.1\r\n\r\n", Fault::Host),
     ("GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", Fault::Host),
@@ -53,19 +54,19 @@ const HEADS: &[(&str, Fault)] = &[
     ("GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", Fault::Host),
     ("GET / HTTP/1.1\r\nHost:\r\n\r\n", Fault::Host),
     ("GET / HTTP/1.1\r\nHost: a..b\r\n\r\n", Fault::Host),
-    // Data where some expect none.
+    // A body that some parsers do not expect.
     ("POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n", Fault::TransferEncoding),
-    // A tunnel behind which nobody reads.
+    // A tunnel whose contents the proxy cannot inspect.
     ("CONNECT a:1 HTTP/1.1\r\nHost: a:1\r\n\r\n", Fault::Connect),
 ];
 
-/// Lines in the head of a POST request that has all others. With each it is refused.
+/// Header lines that each invalidate an otherwise valid POST request.
 const LINES: &[(&str, Fault)] = &[
-    // Two ends: one program reads five bytes, the other chunks.
+    // Two framings: one parser reads five bytes, and another reads chunks.
     ("Content-Length: 5\r\nTransfer-Encoding: chunked\r\n", Fault::TwoFramings),
     ("Transfer-Encoding: chunked\r\nContent-Length: 5\r\n", Fault::TwoFramings),
     ("Transfer-Encoding: x\r\nContent-Length: 5\r\n", Fault::TwoFramings),
-    // Two lengths, or one that is a number to some.
+    // Repeated lengths, and lengths that only lenient parsers accept.
     ("Content-Length: 5\r\nContent-Length: 6\r\n", Fault::ContentLength),
     ("Content-Length: 5\r\nContent-Length: 5\r\n", Fault::ContentLength),
     ("Content-Length: 5, 5\r\n", Fault::ContentLength),
@@ -79,7 +80,7 @@ const LINES: &[(&str, Fault)] = &[
     ("Content-Length:\r\n", Fault::ContentLength),
     ("Content-Length: 9223372036854775808\r\n", Fault::ContentLength),
     ("Content-Length: 18446744073709551621\r\n", Fault::ContentLength),
-    // Codings that are chunks to some, and nothing to others.
+    // Codings that only some parsers treat as chunked.
     ("Transfer-Encoding: gzip, chunked\r\n", Fault::TransferEncoding),
     ("Transfer-Encoding: chunked, gzip\r\n", Fault::TransferEncoding),
     ("Transfer-Encoding: chunked, chunked\r\n", Fault::TransferEncoding),
@@ -92,7 +93,7 @@ const LINES: &[(&str, Fault)] = &[
     ("Transfer-Encoding: chunked\r\nTransfer-Encoding: chunked\r\n", Fault::TransferEncoding),
     ("Transfer-Encoding: identity\r\nTransfer-Encoding: chunked\r\n", Fault::TransferEncoding),
     ("Transfer-Encoding:\u{b}chunked\r\n", Fault::HeaderValue),
-    // Names that are trimmed by some, and other names to the rest.
+    // Names that some parsers trim and others do not.
     ("Transfer-Encoding : chunked\r\n", Fault::HeaderName),
     ("Transfer-Encoding\t: chunked\r\n", Fault::HeaderName),
     ("Content-Length : 5\r\n", Fault::HeaderName),
@@ -101,7 +102,7 @@ const LINES: &[(&str, Fault)] = &[
     ("Content-Length\r\n", Fault::HeaderName),
     ("Content(Length): 5\r\n", Fault::HeaderName),
     ("Längd: 5\r\n", Fault::HeaderName),
-    // Lines that go on with the one before, or end where others see no end.
+    // Folded lines, and line endings that only some parsers recognize.
     (" Content-Length: 5\r\n", Fault::HeaderName),
     ("X-Any: a\r\n\tContent-Length: 5\r\n", Fault::HeaderName),
     ("X-Any: a\nContent-Length: 5\r\n", Fault::LineBreak),
@@ -112,9 +113,9 @@ const LINES: &[(&str, Fault)] = &[
     ("X-Any: \u{1b}[2J\r\n", Fault::HeaderValue),
 ];
 
-/// Odd and legal requests, and each as a member gets it, but for [`ADDED`].
-const PASSED: &[(&str, &str, Framing)] = &[
-    // Nothing in it is for this hop, and the line break in front belongs to nothing.
+/// Unusual but valid requests, the head that the member receives (without [`ADDED`]), and the framing.
+const ACCEPTED: &[(&str, &str, Framing)] = &[
+    // No hop-by-hop headers. The leading CRLF is ignored.
     (
         "\r\nGET //a/../b?c=http://d/%00|{} HTTP/1.1\r\nHost: a\r\n\r\n",
         "GET //a/../b?c=http://d/%00|{} HTTP/1.1\r\nHost: a\r\n",
@@ -136,7 +137,7 @@ const PASSED: &[(&str, &str, Framing)] = &[
         "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nTransfer-Encoding: chunked\r\n",
         Framing::Chunked,
     ),
-    // What CGI would take for a length, or for what only we say.
+    // Names that CGI would confuse with `Content-Length`, and forwarding headers that only the proxy may set.
     (
         "POST / HTTP/1.1\r\nContent_Length: 6\r\nHost: a\r\nContent.Length: 7\r\nContent-Length: 5\r\nX_Forwarded_For: 10.0.0.1\r\n\r\n",
         "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\n",
@@ -147,14 +148,14 @@ const PASSED: &[(&str, &str, Framing)] = &[
         "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-Host: b\r\n",
         Framing::Length(0),
     ),
-    // What is for this hop, but not what `Connection` must not name.
+    // Hop-by-hop headers are removed, but `Connection` cannot remove protected headers.
     (
         "POST / HTTP/1.1\r\nHost: a\r\nX-Own: 1\r\nTE: trailers\r\nTrailer: X-Sum\r\nKeep-Alive: 5\r\nContent-Length: 5\r\n\
          Connection: close, x-own\r\nProxy-Connection: close\r\nConnection: Host,Content-Length\r\n\r\n",
         "POST / HTTP/1.1\r\nHost: a\r\nTrailer: X-Sum\r\nContent-Length: 5\r\n",
         Framing::Length(5),
     ),
-    // Upgrades: to WebSocket, to HTTP/2, without a word about the connection, and in HTTP/1.0.
+    // Upgrades: to WebSocket, to HTTP/2, without `Connection: upgrade`, and in HTTP/1.0.
     (
         "GET / HTTP/1.1\r\nHost: a\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: k\r\n\r\n",
         "GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nSec-WebSocket-Key: k\r\nConnection: upgrade\r\n",
@@ -175,7 +176,7 @@ const PASSED: &[(&str, &str, Framing)] = &[
         "GET / HTTP/1.0\r\nConnection: keep-alive\r\n",
         Framing::Length(0),
     ),
-    // Whole URLs: their host wins.
+    // Absolute URLs, whose host overrides `Host`.
     (
         "GET HTTP://b.example:81/c?d HTTP/1.1\r\nHost: a\r\nAccept: e\r\n\r\n",
         "GET /c?d HTTP/1.1\r\nAccept: e\r\nHost: b.example:81\r\n",
@@ -189,11 +190,11 @@ const PASSED: &[(&str, &str, Framing)] = &[
 ];
 
 fn fault(request: &str) -> Option<Fault> {
-    Request::read(request.as_bytes(), 0).err().map(|refusal| refusal.fault)
+    Request::read(request.as_bytes(), 0).err().map(|error| error.fault)
 }
 
 #[test]
-fn what_can_be_read_in_two_ways_is_refused() {
+fn ambiguous_requests_are_rejected() {
     for (request, expected) in HEADS {
         assert_eq!(fault(request), Some(*expected), "{request:?}");
     }
@@ -204,23 +205,23 @@ fn what_can_be_read_in_two_ways_is_refused() {
 }
 
 #[test]
-fn what_is_odd_and_legal_passes_without_what_was_for_this_hop() {
-    for (arrived, expected, framing) in PASSED {
-        let request = Request::read(arrived.as_bytes(), 0).unwrap().unwrap();
-        assert_eq!(written(&request.for_member(&forwarded())), format!("{expected}{ADDED}"));
-        assert_eq!(request.framing, *framing, "{arrived:?}");
-        assert_eq!(request.head_bytes, arrived.len());
+fn valid_requests_are_forwarded_without_hop_by_hop_headers() {
+    for (received, expected, framing) in ACCEPTED {
+        let request = Request::read(received.as_bytes(), 0).unwrap().unwrap();
+        assert_eq!(join_slices(&request.for_member(&forwarded())), format!("{expected}{ADDED}"));
+        assert_eq!(request.framing, *framing, "{received:?}");
+        assert_eq!(request.head_bytes, received.len());
     }
 }
 
 #[test]
-fn a_plain_request_passes_in_two_pieces() {
+fn plain_request_needs_two_slices() {
     let request = Request::read(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n", 0).unwrap().unwrap();
     assert_eq!(request.for_member(&forwarded()).len(), 2);
 }
 
 #[test]
-fn a_request_says_what_a_proxy_has_to_know() {
+fn request_exposes_parsed_fields() {
     let head = "PUT http://b/c HTTP/1.1\r\nHost: a\r\nConnection: close, upgrade\r\nUpgrade: tcp\r\nExpect: 100-Continue\r\n\r\n";
     let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
     assert_eq!((request.method, request.target, request.host), ("PUT", "/c", "b"));
@@ -231,7 +232,7 @@ fn a_request_says_what_a_proxy_has_to_know() {
 }
 
 #[test]
-fn connections_persist_unless_somebody_says_otherwise() {
+fn persistence_follows_version_and_connection_header() {
     let persists = |version: &str, line: &str| {
         let head = format!("GET / HTTP/{version}\r\nHost: a\r\n{line}\r\n");
         Request::read(head.as_bytes(), 0).unwrap().unwrap().persists
@@ -243,52 +244,55 @@ fn connections_persist_unless_somebody_says_otherwise() {
 }
 
 #[test]
-fn addresses_of_earlier_hops_stay_in_front() {
+fn forwarded_for_appends_to_earlier_addresses() {
     let head = "GET / HTTP/1.1\r\nX-Forwarded-For: 10.0.0.1, 10.0.0.2\r\nHost: a\r\nx-forwarded-for:\r\nX-Forwarded-For: 10.0.0.3\r\n\r\n";
     let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
     let lines = ADDED.replace("For: ", "For: 10.0.0.1, 10.0.0.2, 10.0.0.3, ");
-    assert_eq!(written(&request.for_member(&forwarded())), format!("GET / HTTP/1.1\r\nHost: a\r\n{lines}"));
+    assert_eq!(
+        join_slices(&request.for_member(&forwarded())),
+        format!("GET / HTTP/1.1\r\nHost: a\r\n{lines}")
+    );
 }
 
 #[test]
-fn other_headers_of_ours_replace_those_of_the_client() {
+fn added_headers_replace_client_headers() {
     let head =
         "GET / HTTP/1.1\r\nHost: a\r\nX-Client-Name: eve\r\nx_client_name: eve\r\nX-Client: eve\r\n\r\n";
     let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
     let forwarded = forwarded().with("X-Client-Name", "bob").unwrap();
     let expected = "GET / HTTP/1.1\r\nHost: a\r\nX-Client: eve\r\nX-Forwarded-For: 192.0.2.7\r\n\
                     X-Forwarded-Proto: http\r\nX-Forwarded-Port: 80\r\nX-Client-Name: bob\r\n\r\n";
-    assert_eq!(written(&request.for_member(&forwarded)), expected);
+    assert_eq!(join_slices(&request.for_member(&forwarded)), expected);
 }
 
 #[test]
-fn hidden_header_reaches_nobody() {
+fn hidden_header_is_not_forwarded() {
     let head = "GET / HTTP/1.1\r\nHost: a\r\nX-Client-Name: eve\r\nx_client_name: eve\r\n\r\n";
     let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
-    let sent = written(&request.for_member(&forwarded().hiding("X-Client-Name")));
-    assert!(!sent.contains("eve") && sent.ends_with("\r\nX-Forwarded-Port: 80\r\n\r\n"), "{sent}");
+    let output = join_slices(&request.for_member(&forwarded().hiding("X-Client-Name")));
+    assert!(!output.contains("eve") && output.ends_with("\r\nX-Forwarded-Port: 80\r\n\r\n"), "{output}");
 }
 
 #[test]
-fn what_a_proxy_in_front_knows_better_passes() {
+fn passthrough_keeps_client_forwarding_headers() {
     let head = "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 10.0.0.1\r\nx-forwarded-proto: https\r\n\
                 X-Forwarded-Port: 443\r\nX_Forwarded_Proto: ftp\r\n\r\n";
     let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
-    let sent = |forwarded| written(&request.for_member(&forwarded));
+    let forward_with = |forwarded| join_slices(&request.for_member(&forwarded));
     assert_eq!(
-        sent(forwarded().passing("X-Forwarded-Proto")),
+        forward_with(forwarded().passing("X-Forwarded-Proto")),
         "GET / HTTP/1.1\r\nHost: a\r\nx-forwarded-proto: https\r\n\
          X-Forwarded-For: 10.0.0.1, 192.0.2.7\r\nX-Forwarded-Port: 80\r\n\r\n"
     );
     let names = ["X-Forwarded-For", "X-Forwarded-Proto", "X-Forwarded-Port"];
     assert_eq!(
-        sent(names.into_iter().fold(forwarded(), Forwarded::passing)),
+        forward_with(names.into_iter().fold(forwarded(), Forwarded::passing)),
         "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-For: 10.0.0.1\r\nx-forwarded-proto: https\r\nX-Forwarded-Port: 443\r\n\r\n"
     );
 }
 
 #[test]
-fn heads_have_limits() {
+fn head_size_and_header_count_are_limited() {
     let head = |headers: usize, bytes: usize| {
         let lines = "a: b\r\n".repeat(headers - 2);
         let head = format!("GET / HTTP/1.1\r\nHost: a\r\n{lines}c: \r\n\r\n");
@@ -298,14 +302,14 @@ fn heads_have_limits() {
     assert_eq!(fault(&head(HEADERS_MAX, HEAD_BYTES_MAX)), None);
     assert_eq!(fault(&head(HEADERS_MAX, HEAD_BYTES_MAX + 1)), Some(Fault::HeadSize));
     assert_eq!(fault(&head(HEADERS_MAX + 1, 5_000)), Some(Fault::HeaderCount));
-    // More than that never has to be in the buffer.
+    // The error is detected without buffering more than the limit.
     assert_eq!(fault(&head(2, 2 * HEAD_BYTES_MAX)[..HEAD_BYTES_MAX]), Some(Fault::HeadSize));
 }
 
 #[test]
-fn a_refusal_comes_with_the_answer_to_the_client() {
+fn parse_error_carries_client_reply() {
     let reply = |head: &str| Request::read(head.as_bytes(), 0).unwrap_err();
-    assert_eq!(reply("GET /\r\n"), Refusal { fault: Fault::FirstLine, reply: Reply::BadRequest });
+    assert_eq!(reply("GET /\r\n"), HeadError { fault: Fault::FirstLine, reply: Reply::BadRequest });
     assert_eq!(reply("GET / HTTP/3.0\r\n").reply, Reply::VersionNotSupported);
     assert_eq!(reply(&"A".repeat(HEAD_BYTES_MAX)).reply, Reply::HeadTooLarge);
     assert_eq!(reply("get / HTTP/1.1\r\n\r\n").to_string(), "the method is not upper case");
