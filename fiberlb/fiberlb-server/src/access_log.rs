@@ -1,7 +1,8 @@
 //! The access log: one JSON line per HTTP request or TCP connection, in one file per project and node.
 //!
-//! A worker formats lines (`recorder`) into its own [`LogBuffer`] and queues them in batches for the writer (`files`). Traffic never waits
-//! for the disk: when the queue is full or a write fails, lines are dropped and counted.
+//! A worker formats lines (`recorder`) into its own [`LogBuffer`] and queues them in batches for the writer
+//! (`files`). Traffic never waits for the disk: when the queue is full or a write fails, lines are dropped
+//! and counted.
 
 mod files;
 mod recorder;
@@ -38,7 +39,8 @@ pub(crate) struct LogQueue {
 
 impl LogQueue {
     pub(crate) fn start(files: LogFiles, context: &Context) -> Self {
-        let ((sender, batches), dropped) = (mpsc::channel(QUEUED_BATCHES_MAX), Counter::default());
+        let (sender, batches) = mpsc::channel(QUEUED_BATCHES_MAX);
+        let dropped = Counter::default();
         context.metrics.register(|registry| {
             registry.register(
                 "access_log_dropped",
@@ -71,7 +73,7 @@ pub(crate) struct LogBuffer {
 }
 
 impl LogBuffer {
-    /// To be called every second.
+    /// Queues the buffered lines for the writer. Call it every second.
     pub(crate) fn flush(&self) {
         let mut lines = self.lines.borrow_mut();
         let next = Vec::with_capacity(lines.len() / 8 * 9);

@@ -1,21 +1,23 @@
-//! Certificates that come from a CA by themselves, and are renewed (RFC 8555).
+//! Automatic certificate issuance and renewal with ACME (RFC 8555).
 //!
-//! People say for which hosts; the rest is in the certificate's record (`metadata::acme`). Every process whose configuration names a CA looks
-//! through all of these records, whenever one changes and when something is due. `agenda` decides what there is to do, `errand` does it for one
-//! certificate, `ca` is who we are to the CA, and `http` how it is spoken to. `order_error` has the reasons why there is no certificate, and
-//! `standing` tells of those that do not come.
+//! The user chooses the host names. All other state is in the certificate's record (`metadata::acme`). Every
+//! process that is configured with a CA scans these records whenever one changes or an order is due.
+//! `schedule` decides which orders to start, `order` runs one of them, `ca` manages the accounts, and `http`
+//! is the transport. `error` defines the failures, and `metrics` reports certificates that are failing or
+//! overdue.
 //!
-//! The CA asks at port 443 whether a host is ours (TLS-ALPN-01, RFC 8737). Any machine may be asked, so the answers are in the record as well,
-//! and the CA begins only when all machines work by it. `tls::answers` shows them.
+//! The CA validates a host by connecting to port 443 (TLS-ALPN-01, RFC 8737). It may reach any node, so the
+//! challenge responses are stored in the record too, and validation only starts once all nodes have applied
+//! it. The `tls` module serves them.
 //!
 //! Orders with a wildcard are validated through FlashDNS instead (`dns`).
 //!
 //! # Invariants
-//! - Only listeners of the certificate's own project answer, and each project has an account of its own at the CA. Otherwise, one project
-//!   could get certificates for hosts of another one.
-//! - One process at a time orders a certificate, by a claim in its record that ends by itself.
-//! - What is shown stays until something better is there.
-//! - No failure leads to the next order at once, and a CA that says when to come back is not asked before.
+//! - Only listeners of the certificate's own project serve its challenges, and each project has its own
+//!   account at the CA. Otherwise one project could obtain certificates for another's hosts.
+//! - Only one process at a time orders a certificate. It holds an expiring claim in the record.
+//! - The current certificate is served until a usable replacement exists.
+//! - A failed order is never retried immediately, and the CA's `Retry-After` is honored.
 
 mod ca;
 mod config;
@@ -44,19 +46,19 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 pub use self::config::AcmeConfig;
-pub(crate) use self::schedule::{Failure, NOBODY_ANSWERS, NOBODY_ORDERS, OrderStatus};
+pub(crate) use self::schedule::{Failure, NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus};
 use self::{
     ca::Ca,
     dns::DnsChallenges,
     error::OrderError,
     metrics::OrderMetrics,
     order::OrderTask,
-    schedule::{Doubts, Due, OrderSpec, Schedule, agenda, ripe_unix_ms},
+    schedule::{DueOrder, OrderSpec, Schedule, SuspectTimes, build_schedule, nominal_renewal_unix_ms},
 };
 use crate::{
-    certificates::Facts,
-    editor::{ClaimOrder, EditError, Editor, NoteOrder, Step, Stored},
-    machines::Machines,
+    certificates::CertificateInfo,
+    editor::{ClaimOrder, EditError, Editor, OrderStep, RecordOrderStep, Stored},
+    machines::NodeCache,
     metadata::{
         acme::AcmeRecord,
         keys::{self, Kind},
@@ -64,193 +66,219 @@ use crate::{
     },
 };
 
-/// Orders at the same time.
-const ERRANDS_MAX: usize = 8;
-/// Longest time of one, which is less than its claim lasts.
-const ORDER_WITHIN: Duration = Duration::from_secs(120);
-/// Lest anything was missed.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// After an errand, until what it has written is seen; and while the store does not answer.
-const REST: Duration = Duration::from_secs(5);
+const CONCURRENT_ORDERS_MAX: usize = 8;
+/// Must be shorter than the lifetime of a claim.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(120);
+/// The interval of a full rescan, in case a change was missed.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
+/// How long to wait for the cache to reflect an order's last write. Also the retry delay after a store error.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
 
-/// Orders what is due.
-struct Clerk {
+/// Starts the orders that are due.
+struct OrderProcessor {
     ca: Ca,
     editor: Editor,
-    machines: Machines,
+    nodes: NodeCache,
     certificates: Arc<Cache>,
     listeners: Cache,
     stopping: CancellationToken,
 }
 
-/// What a process remembers from one look at the certificates to the next.
+/// The state that is carried from one scan of the certificates to the next.
 #[derive(Debug, Default)]
-struct Memory {
-    /// When each is to be renewed by what it says itself, and the version of its record.
-    ripe: BTreeMap<Uuid, (Version, u64)>,
-    doubts: Doubts,
+struct ScanState {
+    /// For each certificate, its record version and the renewal time derived from its validity period.
+    renewal_times: BTreeMap<Uuid, (Version, u64)>,
+    doubts: SuspectTimes,
 }
 
-/// What is read here of the record of a certificate.
+/// The subset of a certificate's record that this module reads.
 #[derive(Debug, Serialize, Deserialize)]
-struct Ordered {
+struct AcmeCertificate {
     #[serde(default)]
     chain: String,
     #[serde(default)]
     acme: Option<AcmeRecord>,
 }
 
-impl Entity for Ordered {
+impl Entity for AcmeCertificate {
     const KIND: &'static str = CertificateRecord::KIND;
     const SCHEMA: u32 = CertificateRecord::SCHEMA;
 }
 
-/// Begins to order certificates, if the configuration names a CA; the editor takes such certificates then. Without a CA, it only tells of those
-/// that nobody orders.
+/// Starts ordering certificates if a CA is configured, and returns an editor that then accepts ACME
+/// certificates. Without a CA, it only reports certificates that no process renews.
 pub(crate) fn start(
     config: Option<AcmeConfig>,
     editor: Editor,
-    machines: &Machines,
+    nodes: &NodeCache,
     context: &Context,
 ) -> Result<Editor, StartError> {
-    let follow = |kind| {
+    let watch_kind = |kind| {
         let store: Arc<dyn MetadataStore> = Arc::new(editor.store().clone());
         Cache::start(store, keys::all(kind, None), CacheLimits::default())
     };
-    let (certificates, standings) = (Arc::new(follow(Kind::Certificate)), OrderMetrics::default());
-    context.metrics.register(|registry| standings.register(registry));
-    let (stopping, watched) = (context.tasks.shutdown(), Arc::clone(&certificates));
+    let certificates = Arc::new(watch_kind(Kind::Certificate));
+    let metrics = OrderMetrics::default();
+    context.metrics.register(|registry| metrics.register(registry));
+    let stopping = context.tasks.shutdown();
+    let cache = Arc::clone(&certificates);
     context.tasks.spawn("certificates of CAs", async move {
-        stopping.run_until_cancelled(standings.watch(watched)).await;
+        stopping.run_until_cancelled(metrics.watch(cache)).await;
     });
     let Some(config) = config else { return Ok(editor) };
-    let clerk = Clerk {
+    let processor = OrderProcessor {
         ca: Ca::new(config)?,
         certificates,
-        listeners: follow(Kind::Listener),
+        listeners: watch_kind(Kind::Listener),
         editor: editor.clone(),
-        machines: machines.clone(),
+        nodes: nodes.clone(),
         stopping: context.tasks.shutdown(),
     };
-    context.tasks.spawn("acme", Arc::new(clerk).run());
-    Ok(editor.ordering())
+    context.tasks.spawn("acme", Arc::new(processor).run());
+    Ok(editor.with_acme())
 }
 
-impl Clerk {
+impl OrderProcessor {
     async fn run(self: Arc<Self>) {
-        let (mut certificates, mut listeners) = (self.certificates.versions(), self.listeners.versions());
-        let (mut errands, mut under_way) = (JoinSet::new(), BTreeMap::<Uuid, AbortHandle>::new());
-        let mut memory = Memory::default();
+        let mut certificates = self.certificates.versions();
+        let mut listeners = self.listeners.versions();
+        let mut tasks = JoinSet::new();
+        let mut in_flight = BTreeMap::<Uuid, AbortHandle>::new();
+        let mut state = ScanState::default();
         let slots = Budget::default();
         while !self.stopping.is_cancelled() {
             certificates.mark_unchanged();
             listeners.mark_unchanged();
-            under_way.retain(|_, errand| !errand.is_finished());
+            in_flight.retain(|_, task| !task.is_finished());
             let now_unix_ms = unix_ms();
             let Schedule { due, next_unix_ms } =
-                self.agenda(&under_way.keys().copied().collect(), &mut memory, now_unix_ms);
+                self.schedule(&in_flight.keys().copied().collect(), &mut state, now_unix_ms);
             for due in due {
-                let Some(slot) = slots.try_acquire_share(due.project.clone(), ERRANDS_MAX) else { continue };
-                let (clerk, certificate) = (Arc::clone(&self), due.certificate);
-                under_way.insert(
-                    certificate,
-                    errands.spawn(async move {
-                        clerk.attend(&due).await;
-                        drop(slot);
-                    }),
-                );
+                let Some(slot) = slots.try_acquire_share(due.project.clone(), CONCURRENT_ORDERS_MAX) else {
+                    continue;
+                };
+                let processor = Arc::clone(&self);
+                let certificate = due.certificate;
+                let handle = tasks.spawn(async move {
+                    processor.process(&due).await;
+                    drop(slot);
+                });
+                in_flight.insert(certificate, handle);
             }
-            let until = next_unix_ms.map(|next| Duration::from_millis(next.saturating_sub(now_unix_ms)));
+            let delay = next_unix_ms.map(|next| Duration::from_millis(next.saturating_sub(now_unix_ms)));
             tokio::select! {
                 () = self.stopping.cancelled() => {}
                 _ = certificates.changed() => {}
                 _ = listeners.changed() => {}
-                Some(ended) = errands.join_next() => {
-                    if let Err(error) = ended {
+                Some(result) = tasks.join_next() => {
+                    if let Err(error) = result {
                         tracing::error!(%error, "an ACME order was aborted; its claim will expire");
                     }
                 }
-                () = sleep(until.map_or(LOOK_EVERY, |until| until.min(LOOK_EVERY))) => {}
+                () = sleep(delay.map_or(RESYNC_INTERVAL, |delay| delay.min(RESYNC_INTERVAL))) => {}
             }
         }
-        // Each of them leaves its order to others.
-        while errands.join_next().await.is_some() {}
+        // Wait for the tasks to release their claims, so that other processes can resume the orders.
+        while tasks.join_next().await.is_some() {}
     }
 
-    fn agenda(&self, under_way: &BTreeSet<Uuid>, memory: &mut Memory, now_unix_ms: u64) -> Schedule {
-        let (certificates, listeners) = (self.certificates.snapshot(), self.listeners.snapshot());
-        let (all_certificates, all_listeners) =
-            (keys::all(Kind::Certificate, None), keys::all(Kind::Listener, None));
-        let mut ripe = BTreeMap::new();
-        // What only newer processes can read, they see to themselves.
-        let wish = |found: &Record| {
-            let Stored { project, id, version, record } = Stored::<Ordered>::read(found).ok()?;
-            let (acme, chain) = (record.acme?, record.chain);
-            let known = memory.ripe.get(&id).filter(|(of, _)| *of == version).map(|(_, known)| *known);
-            let read = || if acme.is_placeholder { 0 } else { ripe_unix_ms(&Facts::read(&chain)) };
-            let ripe_unix_ms = known.unwrap_or_else(read);
-            ripe.insert(id, (version, ripe_unix_ms));
-            Some(OrderSpec { project, id, acme, ripe_unix_ms })
+    fn schedule(&self, in_flight: &BTreeSet<Uuid>, state: &mut ScanState, now_unix_ms: u64) -> Schedule {
+        let certificates = self.certificates.snapshot();
+        let listeners = self.listeners.snapshot();
+        let all_certificates = keys::all(Kind::Certificate, None);
+        let all_listeners = keys::all(Kind::Listener, None);
+        let mut renewal_times = BTreeMap::new();
+        // Records that only a newer release can decode are left to the processes that run it.
+        let to_spec = |stored: &Record| {
+            let Stored { project, id, version, record } = Stored::<AcmeCertificate>::read(stored).ok()?;
+            let acme = record.acme?;
+            let chain = record.chain;
+            let cached = state
+                .renewal_times
+                .get(&id)
+                .filter(|(cached_version, _)| *cached_version == version)
+                .map(|(_, cached)| *cached);
+            let compute = || {
+                if acme.is_placeholder {
+                    0
+                } else {
+                    nominal_renewal_unix_ms(&CertificateInfo::from_pem(&chain))
+                }
+            };
+            let renewal_unix_ms = cached.unwrap_or_else(compute);
+            renewal_times.insert(id, (version, renewal_unix_ms));
+            Some(OrderSpec { project, id, acme, nominal_renewal_unix_ms: renewal_unix_ms })
         };
-        let wishes: Vec<OrderSpec> = certificates.under(&all_certificates).filter_map(wish).collect();
-        memory.ripe = ripe;
+        let specs: Vec<OrderSpec> = certificates.under(&all_certificates).filter_map(to_spec).collect();
+        state.renewal_times = renewal_times;
         let listeners = listeners.under(&all_listeners);
-        let listeners = listeners.filter_map(|found| Stored::<ListenerRecord>::read(found).ok());
-        let answering = listeners.filter(|listener| listener.record.answers_cas());
-        let answering = answering.map(|listener| listener.project).collect();
-        agenda(&wishes, &answering, under_way, &mut memory.doubts, now_unix_ms)
+        let listeners = listeners.filter_map(|stored| Stored::<ListenerRecord>::read(stored).ok());
+        let serving_projects = listeners.filter(|listener| listener.record.serves_acme_challenges());
+        let serving_projects = serving_projects.map(|listener| listener.project).collect();
+        build_schedule(&specs, &serving_projects, in_flight, &mut state.doubts, now_unix_ms)
     }
 
-    /// Orders a certificate, and returns when this process knows what has come of it.
-    async fn attend(&self, due: &Due) {
+    /// Orders a certificate, then waits until the local cache reflects the outcome.
+    async fn process(&self, due: &DueOrder) {
         match self.order(due).await {
             Ok(version) => {
-                let known = self.certificates.wait_for(version, REST);
-                self.stopping.run_until_cancelled(known).await;
+                let caught_up = self.certificates.wait_for(version, SETTLE_TIME);
+                self.stopping.run_until_cancelled(caught_up).await;
             }
             Err(error) => {
                 let certificate = due.certificate;
                 tracing::warn!(%certificate, error = %chain(&error), "could not start an ACME order");
-                self.stopping.run_until_cancelled(sleep(REST)).await;
+                self.stopping.run_until_cancelled(sleep(SETTLE_TIME)).await;
             }
         }
     }
 
-    /// Orders a certificate, unless somebody else does; returns the version of the last change.
-    async fn order(&self, due: &Due) -> Result<Version, EditError> {
-        let Due { project, certificate, noted_unix_ms } = due;
-        let (certificate, looked_at_unix_ms) = (*certificate, *noted_unix_ms);
-        let listeners = self.editor.answering(project).await?;
-        let (claim, is_answered) = (Uuid::now_v7(), !listeners.is_empty());
-        let wanted = ClaimOrder { certificate, claim, looked_at_unix_ms, is_answered };
-        let (claimed, version) = self.editor.order(project, &wanted).await?;
+    /// Orders a certificate unless another process has claimed it. Returns the version of the last change.
+    async fn order(&self, due: &DueOrder) -> Result<Version, EditError> {
+        let DueOrder { project, certificate, recorded_unix_ms: noted_unix_ms } = due;
+        let certificate = *certificate;
+        let looked_at_unix_ms = *noted_unix_ms;
+        let listeners = self.editor.challenge_listeners(project).await?;
+        let claim = Uuid::now_v7();
+        let is_answered = !listeners.is_empty();
+        let request = ClaimOrder {
+            certificate,
+            claim,
+            observed_due_unix_ms: looked_at_unix_ms,
+            can_serve_challenge: is_answered,
+        };
+        let (claimed, version) = self.editor.edit_order(project, &request).await?;
         let Some(acme) = claimed.and_then(|record| record.acme) else { return Ok(version) };
-        let (ca, editor, machines) = (&self.ca, &self.editor, &self.machines);
+        let ca = &self.ca;
+        let editor = &self.editor;
+        let nodes = &self.nodes;
         let dns = DnsChallenges::new(&editor.cloud, &acme);
-        let errand = OrderTask { dns: &dns, ca, editor, machines, project, certificate, claim };
-        let ordered = timeout(ORDER_WITHIN, errand.run(&acme, listeners));
-        let outcome = self.stopping.run_until_cancelled(ordered).await;
-        // Whoever resumes an interrupted order still needs its records.
+        let task = OrderTask { dns: &dns, ca, editor, nodes, project, certificate, claim };
+        let attempt = timeout(ORDER_TIMEOUT, task.run(&acme, listeners));
+        let outcome = self.stopping.run_until_cancelled(attempt).await;
+        // The process that resumes an interrupted order still needs its DNS records.
         if outcome.is_some() {
             self.stopping.run_until_cancelled(dns.remove()).await;
         }
         let step = match outcome {
-            None => Step::Left,
-            Some(outcome) => match outcome.unwrap_or(Err(OrderError::Slow)) {
+            None => OrderStep::Released,
+            Some(outcome) => match outcome.unwrap_or(Err(OrderError::Timeout)) {
                 Ok(version) => {
                     tracing::info!(%certificate, hosts = acme.hosts.join(", "), "certificate issued");
                     return Ok(version);
                 }
-                Err(OrderError::Lost) => return Ok(version),
+                Err(OrderError::ClaimLost) => return Ok(version),
                 Err(order_error) => {
                     self.ca.forget(project).await;
                     let failure = order_error.failure();
-                    tracing::warn!(%certificate, why = failure.why, "ACME order failed");
-                    Step::Failed(failure)
+                    tracing::warn!(%certificate, why = failure.reason, "ACME order failed");
+                    OrderStep::Failed(failure)
                 }
             },
         };
-        let (_is_ours, version) = self.editor.order(project, &NoteOrder { certificate, claim, step }).await?;
+        let (_holds_claim, version) =
+            self.editor.edit_order(project, &RecordOrderStep { certificate, claim, step }).await?;
         Ok(version)
     }
 }

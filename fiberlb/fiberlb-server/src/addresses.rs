@@ -1,16 +1,17 @@
-//! Addresses that outlive any machine, because another one has them as well, or takes them over.
+//! Virtual IP addresses that survive the loss of a node, through anycast or failover.
 //!
-//! There are two ways, and each address pool has one of them. In `bgp`, all machines have an address, and tell their routers. All else here is
-//! about addresses that **one machine at a time** has.
+//! Each address pool uses one of two modes. With `bgp`, all nodes hold an address and advertise it to their
+//! routers. The rest of this module handles addresses that **one node at a time** holds.
 //!
-//! The machines of such a pool tell each other ten times a second that they live, and what they have, by frames on the network of the
-//! addresses: no router, no address and no database is needed for that. `election` decides, `reconciler` acts, `leases` settles what the machines
-//! cannot find out by listening. All of them are ready to serve all the addresses at any time, so that an address works as soon as a machine
-//! has it.
+//! The nodes of such a pool exchange heartbeats ten times a second, listing the addresses that they hold.
+//! These are Ethernet frames on the addresses' own network, so they need no router, IP address or database.
+//! `election` decides, `reconciler` acts, and `leases` resolves conflicts that heartbeats cannot. Every node
+//! is always ready to serve every address, so an address works as soon as a node takes it.
 //!
-//! # Strangers
-//! Beats are not authenticated. Whoever can send frames on such a network can keep the machines from an address for as long as they go on with
-//! it, which ARP allows them as well. Nothing that they send is kept for longer than `election` believes a beat.
+//! # Security
+//! Heartbeats are not authenticated. An attacker who can send frames on the network can keep the nodes from
+//! holding an address for as long as the attack lasts, which ARP spoofing also allows. No received state
+//! outlives the heartbeat timeout in `election`.
 
 mod bgp;
 mod election;
@@ -45,50 +46,54 @@ use self::{
 };
 use crate::{
     config::Config,
-    metadata::addresses::{Announcement, Floating},
+    metadata::addresses::{Announcement, FloatingAddress},
     plan::Plan,
     reports::Reports,
 };
 
-/// Between two looks at what the other machines say.
+/// The interval between election steps.
 const TICK: Duration = Duration::from_millis(50);
-/// What ChainFire does not answer in this time is asked again.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
+/// The timeout of a ChainFire request, after which it is retried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Keeps the part of the plans' addresses that the machine of this name has. What this returns is cancelled when the process drains and the
-/// addresses are elsewhere, so that no client comes to closed doors.
+/// Starts managing this node's share of the plan's addresses. The returned token is cancelled once the
+/// process is draining and traffic has moved elsewhere, so that the listeners can close without refusing
+/// clients.
 ///
-/// # Errors
-/// The configuration of the registry can never work, or a password for a router cannot be read.
+/// Fails if the registry configuration is invalid or a router's password cannot be read.
 pub(crate) fn start(
-    machine: &str,
+    node: &str,
     config: &Config,
     plans: watch::Receiver<Arc<Plan>>,
     reports: &Reports,
     context: &Context,
 ) -> Result<CancellationToken, StartError> {
-    let (registry, notes) = (&config.registry, HandoverFile::new(context.takeover.clone()));
-    let closing = bgp::start(machine, config, plans.clone(), reports, notes.clone(), context)?;
+    let registry = &config.registry;
+    let handover = HandoverFile::new(context.takeover.clone());
+    let closing = bgp::start(node, config, plans.clone(), reports, handover.clone(), context)?;
     let leases = if registry.is_on() {
         let credentials = context.tls.as_deref().map(Tls::client).unwrap_or_default();
-        let client = photon_registry::client(registry.endpoints.clone(), &credentials, ANSWERED_WITHIN)?;
-        Some(Leases::new(client, machine.to_owned()))
+        let client = photon_registry::client(registry.endpoints.clone(), &credentials, REQUEST_TIMEOUT)?;
+        Some(Leases::new(client, node.to_owned()))
     } else {
         None
     };
-    let (names, reports) = ((config.auth.cluster.clone(), machine.to_owned()), reports.clone());
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
+    let names = (config.auth.cluster.clone(), node.to_owned());
+    let reports = reports.clone();
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
     context.tasks.spawn_critical("addresses", async move {
-        // What the old process has is known when that has said its last.
-        if draining.run_until_cancelled(takeover.alone()).await.is_some() {
-            let reconciler = AddressReconciler::new(names, reports, notes);
+        // The old process's addresses are only known once it has written its final handover state.
+        if draining.run_until_cancelled(takeover.control_acquired()).await.is_some() {
+            let reconciler = AddressReconciler::new(names, reports, handover);
             run(reconciler, leases, plans, takeover, draining).await;
         }
     });
     Ok(closing)
 }
 
-/// Keeps addresses until the process drains, and leaves them to the next process or the other machines.
+/// Manages the addresses until the process drains, then leaves them to the successor process or to the other
+/// nodes.
 async fn run(
     mut reconciler: AddressReconciler,
     mut leases: Option<Leases>,
@@ -97,39 +102,40 @@ async fn run(
     draining: CancellationToken,
 ) {
     let (disputed, disputes) = watch::channel(BTreeSet::new());
-    let told = watch::Sender::new(LeaseTable::new());
+    let lease_table = watch::Sender::new(LeaseTable::new());
     let claims = async {
         match &mut leases {
-            Some(leases) => match leases.run(disputes, &told).await {},
+            Some(leases) => match leases.run(disputes, &lease_table).await {},
             None => pending::<()>().await,
         }
     };
     tokio::select! {
-        // The others would take an address of which nobody speaks for a moment.
-        () = takeover.silent(&draining) => {}
-        () = keep(&mut reconciler, plans, &disputed, told.subscribe()) => {}
+        // Keep sending heartbeats until the handover: after even a short gap, other nodes would take the
+        // addresses.
+        () = takeover.control_released(&draining) => {}
+        () = reconcile(&mut reconciler, plans, &disputed, lease_table.subscribe()) => {}
         () = claims => {}
     }
-    if takeover.is_followed() {
+    if takeover.is_superseded() {
         return;
     }
-    reconciler.leave_all();
+    reconciler.release_all();
     if let Some(leases) = leases {
         leases.end().await;
     }
 }
 
-/// Until there are no more plans.
-async fn keep(
+/// Applies plan changes and runs election steps. Goes idle once the plan channel closes.
+async fn reconcile(
     reconciler: &mut AddressReconciler,
     mut plans: watch::Receiver<Arc<Plan>>,
     disputed: &watch::Sender<BTreeSet<IpAddr>>,
-    told: watch::Receiver<LeaseTable>,
+    lease_table: watch::Receiver<LeaseTable>,
 ) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     plans.mark_changed();
-    let mut is_needed = false;
+    let mut has_addresses = false;
     loop {
         tokio::select! {
             changed = plans.changed() => {
@@ -137,26 +143,26 @@ async fn keep(
                     return pending().await;
                 }
                 let plan = Arc::clone(&plans.borrow_and_update());
-                // The empty plan at the beginning says nothing of the addresses that there are.
+                // Ignore the empty initial plan, which does not reflect the stored addresses.
                 if plan.version > Version::ABSENT {
-                    let addresses = of_one_machine(&plan);
-                    is_needed = !addresses.is_empty();
-                    reconciler.follow(&addresses);
+                    let addresses = failover_addresses(&plan);
+                    has_addresses = !addresses.is_empty();
+                    reconciler.set_addresses(&addresses);
                 }
             }
-            _ = ticks.tick(), if is_needed => reconciler.tick(&told.borrow()),
+            _ = ticks.tick(), if has_addresses => reconciler.tick(&lease_table.borrow()),
         }
-        let now = reconciler.disputed();
-        disputed.send_if_modified(|before| {
-            let is_new = *before != now;
-            *before = now;
+        let current = reconciler.disputed();
+        disputed.send_if_modified(|published| {
+            let is_new = *published != current;
+            *published = current;
             is_new
         });
     }
 }
 
-/// The addresses that one machine at a time has.
-fn of_one_machine(plan: &Plan) -> BTreeMap<IpAddr, Floating> {
+/// The addresses that one node at a time holds.
+fn failover_addresses(plan: &Plan) -> BTreeMap<IpAddr, FloatingAddress> {
     let floating = plan.addresses.iter().filter(|(_, floating)| floating.announcement == Announcement::Arp);
     floating.map(|(address, floating)| (*address, floating.clone())).collect()
 }

@@ -1,5 +1,5 @@
-//! The control API: thin shells over [`crate::editor`] and [`crate::status`]. A request is let in, what it names is found, and it is carried
-//! out; no rule stands here.
+//! The control API: thin handlers over [`crate::editor`] and [`crate::status`]. A handler authorizes the
+//! request, resolves the names in it and executes it. No business rules are implemented here.
 
 mod addresses;
 mod balancers;
@@ -26,44 +26,51 @@ use uuid::Uuid;
 
 use crate::{
     editor::{Change, EditError, Editor, Stored},
-    machines::Machines,
+    machines::NodeCache,
     metadata::keys::{self, Kind},
     spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Balancing>;
 
-/// What every call works with.
+/// The state shared by all handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     pub(crate) editor: Editor,
-    pub(crate) machines: Machines,
+    pub(crate) nodes: NodeCache,
     pub(crate) projects: Projects,
 }
 
-/// Something in a project, by its id.
+/// Identifies a resource by project and id.
 #[derive(Debug)]
-struct Place {
+struct ResourceRef {
     project: String,
     id: Uuid,
 }
 
 impl Api {
-    /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
-    async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.projects.resolve(caller, project).await?;
-        let id = self.editor.id(kind, &own, named).await?;
+    /// Resolves a resource's id or name. A caller with access to all projects may omit the project when it
+    /// passes an id.
+    async fn find(
+        &self,
+        caller: &Caller,
+        project: &str,
+        kind: Kind,
+        name_or_id: &str,
+    ) -> Result<ResourceRef, Status> {
+        let resolved_project = self.projects.resolve(caller, project).await?;
+        let id = self.editor.resolve_id(kind, &resolved_project, name_or_id).await?;
         if caller.spans_projects(project)
-            && named.parse::<Uuid>().is_ok()
-            && let Some(project) = self.editor.home(kind, id).await.map_err(EditError::from)?
+            && name_or_id.parse::<Uuid>().is_ok()
+            && let Some(project) = self.editor.find_project(kind, id).await.map_err(EditError::from)?
         {
-            return Ok(Place { project, id });
+            return Ok(ResourceRef { project, id });
         }
-        Ok(Place { project: own, id })
+        Ok(ResourceRef { project: resolved_project, id })
     }
 
-    /// Whose listeners or pools are listed: those of a project, or of one load balancer.
-    async fn filter(
+    /// Resolves the scope of a listener or pool listing: a project and, optionally, one load balancer.
+    async fn resolve_list_scope(
         &self,
         caller: &Caller,
         project: String,
@@ -72,64 +79,66 @@ impl Api {
         if balancer.is_empty() {
             return Ok((project, None));
         }
-        let Place { project, id } = self.find(caller, &project, Kind::Balancer, balancer).await?;
+        let ResourceRef { project, id } = self.find(caller, &project, Kind::Balancer, balancer).await?;
         Ok((project, Some(id)))
     }
 
-    /// Deletes something with all that it has, however much that is; returns the version of the last change.
+    /// Deletes a resource and its children, in as many commits as needed. Returns the version of the last
+    /// commit.
     async fn delete_all(
         &self,
         project: &str,
         caller: &Caller,
-        change: &impl Change<Made = bool>,
+        change: &impl Change<Output = bool>,
     ) -> Result<Version, Status> {
         let author = caller.author();
         loop {
-            let (is_gone, version) = self.editor.edit(project, &author, change).await?;
-            if is_gone {
+            let (is_deleted, version) = self.editor.edit(project, &author, change).await?;
+            if is_deleted {
                 return Ok(version);
             }
         }
     }
 
-    /// The pool that a specification names; an empty name stands for none.
-    async fn pool(&self, project: &str, named: Option<&str>) -> Result<Option<Uuid>, Status> {
-        match named {
+    /// Resolves the pool that a spec refers to. An empty name means no pool.
+    async fn resolve_pool(&self, project: &str, name_or_id: Option<&str>) -> Result<Option<Uuid>, Status> {
+        match name_or_id {
             None | Some("") => Ok(None),
-            Some(named) => Ok(Some(self.editor.id(Kind::Pool, project, named).await?)),
+            Some(name_or_id) => Ok(Some(self.editor.resolve_id(Kind::Pool, project, name_or_id).await?)),
         }
     }
 
-    /// A page of the objects of a kind; of those that a caller may know of, if no project is named.
+    /// Lists one page of the resources of a kind. If `project` is empty, covers all projects that the caller
+    /// may see.
     async fn list<E: Entity>(
         &self,
         caller: &Caller,
         (kind, project): (Kind, &str),
         page: (u32, &str),
-        is_wanted: impl Fn(&E) -> bool,
+        filter: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
         let project = self.projects.scope(caller, project).await?;
         let prefix = keys::all(kind, project.as_deref());
-        let read = |found: &Record| {
-            let stored = Stored::<E>::read(found)?;
-            Ok(is_wanted(&stored.record).then_some(stored))
+        let decode = |record: &Record| {
+            let stored = Stored::<E>::read(record)?;
+            Ok(filter(&stored.record).then_some(stored))
         };
-        self.page(&prefix, page, read).await
+        self.page(&prefix, page, decode).await
     }
 
-    /// A page of records, as `read` makes something of them; those of which it makes nothing are passed over.
+    /// Reads one page of records with `decode`, skipping those for which it returns `None`.
     async fn page<T>(
         &self,
         prefix: &str,
         page: (u32, &str),
-        read: impl Fn(&Record) -> Result<Option<T>, StoreError>,
+        decode: impl Fn(&Record) -> Result<Option<T>, StoreError>,
     ) -> Result<Listed<T>, Status> {
-        Ok(photon_records::page(self.editor.store(), prefix, page, read).await.map_err(EditError::from)?)
+        Ok(photon_records::page(self.editor.store(), prefix, page, decode).await.map_err(EditError::from)?)
     }
 }
 
-/// The specification of a request, which has to have one.
-fn given<T>(spec: Option<T>) -> Result<T, Status> {
+/// Returns a request's spec, or an error if it is missing.
+fn require_spec<T>(spec: Option<T>) -> Result<T, Status> {
     spec.ok_or_else(|| {
         EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
     })

@@ -1,12 +1,13 @@
-//! Certificates as people bring them, and as they are kept.
+//! Parses, validates and stores the certificates that users upload.
 //!
-//! `file` finds certificates and keys in whatever file somebody has, `pair` puts together what belongs together, `part` is for who brings
-//! one after the other, and [`Vault`] seals the private key before it is stored. `made` has those that we sign ourselves, and requests to
-//! CAs. `trust` is what others are verified by. All but the vault's keys and new ones is pure.
+//! `file` extracts certificates and keys from any supported file format. `pair` matches a key with its chain,
+//! `part` handles pieces that are uploaded separately, and [`Vault`] seals the private key for storage.
+//! `generate` creates self-signed certificates and signing requests. `trust` parses the CAs and CRLs used to
+//! verify peers. Everything is pure, except for loading the vault's keys and generating new keys.
 //!
-//! # What it refuses
-//! A private key never leaves in the clear: neither in answers nor in records, messages or debug output. Its bytes are wiped when nobody
-//! needs them any more. What the TLS library makes of them, it keeps for itself.
+//! # Invariants
+//! A private key never appears unencrypted in responses, records, messages or debug output, and its bytes are
+//! zeroized on drop. The TLS library manages its own parsed copy.
 
 mod ec;
 mod file;
@@ -23,12 +24,12 @@ use rustls::{Error, crypto::ring::sign::any_supported_type, pki_types::PrivateKe
 use zeroize::Zeroizing;
 
 pub(crate) use self::{
-    file::decode,
+    file::decode_base64,
     generate::DIGEST_BYTES,
-    pair::{Facts, Files, Pair, read_chain},
+    pair::{CertificateInfo, Files, Pair, read_chain},
     part::Part,
-    trust::trusted,
-    vault::{Unsealed, Vault},
+    trust::updated_trust_record,
+    vault::{Vault, VaultError},
 };
 
 /// A private key: PKCS#8, PKCS#1 or SEC1, in DER.
@@ -36,16 +37,13 @@ pub(crate) use self::{
 pub(crate) struct Key(Zeroizing<Vec<u8>>);
 
 impl Key {
-    /// The key itself, for who signs with it elsewhere than in TLS.
+    /// Returns the raw key, for signing outside TLS.
     pub(crate) fn der(&self) -> &[u8] {
         &self.0
     }
 
-    /// What signs with it.
-    ///
-    /// # Errors
-    /// If it is no key, or of a kind that nobody here can use.
-    pub(crate) fn signing(&self) -> Result<Arc<dyn SigningKey>, Error> {
+    /// Returns the rustls signing key. Fails if the key is malformed or of an unsupported type.
+    pub(crate) fn signing_key(&self) -> Result<Arc<dyn SigningKey>, Error> {
         let key =
             PrivateKeyDer::try_from(&self.0[..]).map_err(|problem| Error::General(problem.to_owned()))?;
         any_supported_type(&key)

@@ -1,7 +1,7 @@
-//! Checks members, on a thread of its own, and tells the workers who is well.
+//! Runs health checks on a dedicated thread and publishes member health to the workers.
 //!
-//! What follows from a check, and when the next one is due, [`Checker`] decides; here checks are made, many at once. What they find out is
-//! gathered for a moment before the workers hear of it, as with many members there is always something new.
+//! [`Checker`] interprets the results and schedules the next check; this module runs the probes concurrently.
+//! Results are batched briefly before they are published, because a large pool produces them continuously.
 
 mod metrics;
 mod probe;
@@ -27,228 +27,231 @@ use crate::{
     reports::Reports,
 };
 
-/// How long findings are gathered.
-const GATHER_TIME: Duration = Duration::from_millis(5);
-/// Checks at once, if as many connections may be open.
+/// How long results are batched before they are published.
+const BATCH_DELAY: Duration = Duration::from_millis(5);
+/// The limit on concurrent checks. A low open file limit reduces it.
 const CHECKS_MAX: u64 = 4_096;
 
-/// Check the members of this plan from now on, and say when that is so.
+/// A request to check the members of a new plan. `done` is signalled once the plan is in effect.
 #[derive(Debug)]
-pub(crate) struct Order {
+pub(crate) struct CheckPlanUpdate {
     pub(crate) plan: Arc<Plan>,
     pub(crate) done: oneshot::Sender<()>,
 }
 
-/// Requests to a member fail in a row.
+/// A worker's report that consecutive requests to a member have failed.
 #[derive(Debug)]
-pub(crate) struct Failing {
+pub(crate) struct FailingMember {
     pub(crate) pool: Uuid,
     pub(crate) member: u128,
     pub(crate) reason: String,
 }
 
-/// What one check has found.
+/// The result of one health check.
 #[derive(Debug)]
-struct Finding {
-    /// As it was when the check began.
+struct CheckResult {
+    /// The pool as it was when the check started.
     pool: Arc<Pool>,
     member: Arc<Member<Target>>,
-    /// `None`: nothing.
-    seen: Option<Result<(), String>>,
-    took: Duration,
+    /// `None` if the check was inconclusive.
+    outcome: Option<Result<(), String>>,
+    duration: Duration,
 }
 
 #[derive(Debug)]
 pub(crate) struct Checks {
-    /// From here on checkers count the time.
-    began: Instant,
-    pools: BTreeMap<Uuid, Checked>,
-    /// When the checker of which pool has its next step.
-    agenda: BTreeSet<(Duration, Uuid)>,
-    running: JoinSet<Finding>,
+    /// The origin of the times passed to checkers.
+    started_at: Instant,
+    pools: BTreeMap<Uuid, PoolState>,
+    /// The time of each pool's next checker step, earliest first.
+    schedule: BTreeSet<(Duration, Uuid)>,
+    running: JoinSet<CheckResult>,
     running_max: usize,
     /// The running checks of each project.
     slots: Budget,
     reports: Reports,
-    census: HealthMetrics,
-    /// Told when other members are down than before, as requests may wait for them.
-    downs: watch::Sender<()>,
+    metrics: HealthMetrics,
+    /// Notified when the set of down members changes, because requests may be waiting on those members.
+    down_changes: watch::Sender<()>,
 }
 
 #[derive(Debug)]
-struct Checked {
+struct PoolState {
     pool: Arc<Pool>,
     checker: Checker<Target>,
     /// The members that are down.
     down: BTreeSet<u128>,
-    /// As it is on the agenda.
+    /// The time of this pool's entry in the schedule.
     step_at: Option<Duration>,
 }
 
 impl Checks {
-    pub(crate) fn new(reports: Reports, census: HealthMetrics, downs: watch::Sender<()>) -> Self {
+    pub(crate) fn new(reports: Reports, metrics: HealthMetrics, down_changes: watch::Sender<()>) -> Self {
         let running_max = usize::try_from((open_files::limit() / 8).min(CHECKS_MAX)).unwrap_or(usize::MAX);
         Self {
-            began: Instant::now(),
+            started_at: Instant::now(),
             pools: BTreeMap::new(),
-            agenda: BTreeSet::new(),
+            schedule: BTreeSet::new(),
             running: JoinSet::new(),
             running_max,
             slots: Budget::default(),
             reports,
-            census,
-            downs,
+            metrics,
+            down_changes,
         }
     }
 
-    /// Checks until nobody gives orders any more.
+    /// Runs checks until the `updates` channel is closed.
     pub(crate) async fn run(
         mut self,
-        mut orders: mpsc::Receiver<Order>,
-        mut failures: mpsc::Receiver<Failing>,
+        mut updates: mpsc::Receiver<CheckPlanUpdate>,
+        mut failures: mpsc::Receiver<FailingMember>,
     ) {
         loop {
-            let next = self.agenda.first().map(|(at, _)| self.began + *at);
+            let next = self.schedule.first().map(|(at, _)| self.started_at + *at);
             tokio::select! {
-                order = orders.recv() => {
-                    let Some(Order { plan, done }) = order else { return };
-                    self.follow(&plan);
-                    // If nobody waits for it, the process is ending.
+                update = updates.recv() => {
+                    let Some(CheckPlanUpdate { plan, done }) = update else { return };
+                    self.apply_plan(&plan);
+                    // The receiver is gone only if the process is shutting down.
                     _ = done.send(());
                 }
-                Some(failing) = failures.recv() => self.failing(failing),
-                Some(finding) = self.running.join_next() => {
-                    // A check that panicked was told of by the panic.
-                    if let Ok(finding) = finding {
-                        self.found(finding);
+                Some(report) = failures.recv() => self.record_failing_member(report),
+                Some(result) = self.running.join_next() => {
+                    // A check that panicked has already been reported by the panic hook.
+                    if let Ok(result) = result {
+                        self.record_result(result);
                     }
                 }
-                () = sleep_until(next.unwrap_or(self.began)), if next.is_some() => {}
+                () = sleep_until(next.unwrap_or(self.started_at)), if next.is_some() => {}
             }
-            self.step_all();
+            self.run_due_steps();
         }
     }
 
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
-    /// Checks what is in a plan. Pools that stay go on as they are.
-    fn follow(&mut self, plan: &Plan) {
+    /// Switches to the pools of `plan`. Pools that remain keep their health state.
+    fn apply_plan(&mut self, plan: &Plan) {
         let now = self.now();
         self.pools.retain(|id, _| plan.pools.contains_key(id));
-        self.census.retain(plan);
+        self.metrics.retain(plan);
         for (id, pool) in &plan.pools {
             match self.pools.entry(*id) {
-                Entry::Occupied(known) if Arc::ptr_eq(&known.get().pool, pool) => continue,
-                Entry::Occupied(known) => {
-                    let known = known.into_mut();
-                    known.pool = Arc::clone(pool);
-                    known.checker.follow(now, Arc::clone(&pool.members));
+                Entry::Occupied(existing) if Arc::ptr_eq(&existing.get().pool, pool) => continue,
+                Entry::Occupied(existing) => {
+                    let existing = existing.into_mut();
+                    existing.pool = Arc::clone(pool);
+                    existing.checker.follow(now, Arc::clone(&pool.members));
                 }
-                Entry::Vacant(place) => {
+                Entry::Vacant(entry) => {
                     let checker = Checker::new(now, Arc::clone(&pool.members), rand::random());
-                    let (pool, down) = (Arc::clone(pool), BTreeSet::new());
-                    place.insert(Checked { pool, checker, down, step_at: None });
+                    let pool = Arc::clone(pool);
+                    let down = BTreeSet::new();
+                    entry.insert(PoolState { pool, checker, down, step_at: None });
                 }
             }
             self.step(*id);
         }
     }
 
-    fn failing(&mut self, failing: Failing) {
+    fn record_failing_member(&mut self, report: FailingMember) {
         let now = self.now();
-        if let Some(checked) = self.pools.get_mut(&failing.pool) {
-            checked.checker.failing(now, failing.member, failing.reason);
-            self.step(failing.pool);
+        if let Some(state) = self.pools.get_mut(&report.pool) {
+            state.checker.failing(now, report.member, report.reason);
+            self.step(report.pool);
         }
     }
 
-    fn found(&mut self, Finding { pool, member, seen, took }: Finding) {
+    fn record_result(&mut self, CheckResult { pool, member, outcome, duration }: CheckResult) {
         let now = self.now();
-        let (Some(checked), Some(seen)) = (self.pools.get_mut(&pool.id), seen) else { return };
-        // If the member has moved since, or is asked something else, this says nothing of it.
+        let Some(state) = self.pools.get_mut(&pool.id) else { return };
+        let Some(outcome) = outcome else { return };
+        // Ignore the result if the member or the check's settings changed while it ran.
         let is_same = |other: &Arc<Member<Target>>| Arc::ptr_eq(other, &member);
-        if checked.pool.check == pool.check && checked.pool.members.member(member.id).is_some_and(is_same) {
-            let has_failed = seen.is_err();
-            checked.checker.checked(member.id, seen);
+        if state.pool.check == pool.check && state.pool.members.member(member.id).is_some_and(is_same) {
+            let has_failed = outcome.is_err();
+            state.checker.checked(member.id, outcome);
             if has_failed {
-                checked.checker.make_up(now, member.id, took);
+                state.checker.expedite_next_check(now, member.id, duration);
             }
-            if has_failed || checked.checker.has_news() {
-                self.plan_step(pool.id, now + GATHER_TIME);
+            if has_failed || state.checker.has_changes() {
+                self.schedule_step(pool.id, now + BATCH_DELAY);
             }
         }
     }
 
-    /// Has a pool's checker do its next step then, unless it has one before.
-    fn plan_step(&mut self, id: Uuid, at: Duration) {
-        let Some(checked) = self.pools.get_mut(&id) else { return };
-        if checked.step_at.is_some_and(|planned| planned <= at) {
+    /// Schedules a pool's next checker step for `at`, unless an earlier one is scheduled.
+    fn schedule_step(&mut self, id: Uuid, at: Duration) {
+        let Some(state) = self.pools.get_mut(&id) else { return };
+        if state.step_at.is_some_and(|scheduled_at| scheduled_at <= at) {
             return;
         }
-        if let Some(planned) = checked.step_at.replace(at) {
-            self.agenda.remove(&(planned, id));
+        if let Some(scheduled_at) = state.step_at.replace(at) {
+            self.schedule.remove(&(scheduled_at, id));
         }
-        self.agenda.insert((at, id));
+        self.schedule.insert((at, id));
     }
 
-    /// Does the steps that are due.
-    fn step_all(&mut self) {
+    fn run_due_steps(&mut self) {
         let now = self.now();
-        while let Some((_, id)) = self.agenda.first().copied().filter(|(at, _)| *at <= now) {
-            self.agenda.pop_first();
+        while let Some((_, id)) = self.schedule.first().copied().filter(|(at, _)| *at <= now) {
+            self.schedule.pop_first();
             self.step(id);
         }
     }
 
-    /// One step of a pool's checker: tells what is new, and begins the checks that are due.
+    /// Advances a pool's checker: publishes health changes and starts the checks that are due.
     fn step(&mut self, id: Uuid) {
         let now = self.now();
-        let Some(checked) = self.pools.get_mut(&id) else { return };
-        if let Some(planned) = checked.step_at.take() {
-            self.agenda.remove(&(planned, id));
+        let Some(state) = self.pools.get_mut(&id) else { return };
+        if let Some(scheduled_at) = state.step_at.take() {
+            self.schedule.remove(&(scheduled_at, id));
         }
-        let news = checked.checker.news();
-        let due = checked.checker.step(now);
-        if checked.checker.news() != news {
-            self.census.count(id, checked.checker.reports());
-            self.reports.pool(&checked.pool, checked.checker.reports().chain(checked.pool.outdated()));
-            let members = checked.checker.reports().map(|report| report.member);
+        let changes_before = state.checker.generation();
+        let due = state.checker.step(now);
+        if state.checker.generation() != changes_before {
+            self.metrics.update_pool(id, state.checker.reports());
+            self.reports.set_member_health(&state.pool, state.checker.reports().chain(state.pool.outdated()));
+            let members = state.checker.reports().map(|report| report.member);
             let down: BTreeSet<u128> =
                 members.filter(|member| member.is_down()).map(|member| member.id).collect();
-            if checked.down != down {
-                checked.down = down;
-                self.downs.send_replace(());
+            if state.down != down {
+                state.down = down;
+                self.down_changes.send_replace(());
             }
         }
-        let (pool, next) = (Arc::clone(&checked.pool), checked.checker.step_at());
-        due.into_iter().for_each(|member| self.check(&pool, member));
+        let pool = Arc::clone(&state.pool);
+        let next = state.checker.step_at();
+        due.into_iter().for_each(|member| self.start_check(&pool, member));
         if let Some(at) = next {
-            self.plan_step(id, at);
+            self.schedule_step(id, at);
         }
     }
 
-    /// Begins a check. If too many are running, as when all members hang, it is left out until its next time.
-    fn check(&mut self, pool: &Arc<Pool>, member: Arc<Member<Target>>) {
+    /// Starts a check. If too many are running, for example because all members hang, it is skipped until its
+    /// next interval.
+    fn start_check(&mut self, pool: &Arc<Pool>, member: Arc<Member<Target>>) {
         let project = pool.tenant.project.clone();
-        let slot = match pool.tenant.is_alone {
+        let slot = match pool.tenant.is_only_tenant {
             true => self.slots.try_acquire(project, self.running_max),
             false => self.slots.try_acquire_share(project, self.running_max),
         };
         let Some(slot) = slot else {
-            self.census.skipped.inc();
+            self.metrics.skipped.inc();
             return;
         };
         let pool = Arc::clone(pool);
-        let began = Instant::now();
+        let started_at = Instant::now();
         self.running.spawn_local(async move {
-            let seen = match &pool.check {
+            let outcome = match &pool.check {
                 Some(check) => probe::check(&member.target, check).await,
                 None => Some(Ok(())),
             };
             drop(slot);
-            Finding { pool, member, seen, took: began.elapsed() }
+            CheckResult { pool, member, outcome, duration: started_at.elapsed() }
         });
     }
 }

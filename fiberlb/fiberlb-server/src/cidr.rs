@@ -1,45 +1,45 @@
-//! Networks from where clients may come. Pure.
+//! CIDR networks for matching client addresses. Does no I/O.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// All addresses that begin with the same bits.
+/// An IPv4 or IPv6 network prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Cidr(IpNet);
 
-/// A text that is none.
+/// The error for a string that is not a valid CIDR.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected a network, such as 10.0.0.0/8")]
-pub(crate) struct NoCidr;
+pub(crate) struct ParseCidrError;
 
 impl Cidr {
-    /// Whether an address is in it, which may be one of IPv4 in IPv6's clothes.
+    /// True if the network contains `address`. An IPv4-mapped IPv6 address is treated as IPv4.
     pub(crate) fn contains(self, address: IpAddr) -> bool {
         self.0.contains(&address.to_canonical())
     }
 }
 
 impl FromStr for Cidr {
-    type Err = NoCidr;
+    type Err = ParseCidrError;
 
-    /// Reads a network, or a single address. What is behind the first bits does not count.
-    fn from_str(text: &str) -> Result<Self, NoCidr> {
+    /// Parses a network or a single address. Host bits are cleared.
+    fn from_str(text: &str) -> Result<Self, ParseCidrError> {
         let (address, bits) =
             text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
-        let address: IpAddr = address.parse().map_err(|_malformed| NoCidr)?;
-        // Clients have these addresses without their clothes.
+        let address: IpAddr = address.parse().map_err(|_malformed| ParseCidrError)?;
+        // Reject IPv4-mapped networks: client addresses are canonicalized, so they would never match.
         if address != address.to_canonical() {
-            return Err(NoCidr);
+            return Err(ParseCidrError);
         }
         let bits = match bits {
-            Some(bits) if !bits.starts_with('+') => bits.parse().map_err(|_malformed| NoCidr)?,
-            Some(_) => return Err(NoCidr),
+            Some(bits) if !bits.starts_with('+') => bits.parse().map_err(|_malformed| ParseCidrError)?,
+            Some(_) => return Err(ParseCidrError),
             None => return Ok(Self(address.into())),
         };
-        IpNet::new(address, bits).map(|network| Self(network.trunc())).map_err(|_too_long| NoCidr)
+        IpNet::new(address, bits).map(|network| Self(network.trunc())).map_err(|_too_long| ParseCidrError)
     }
 }
 
@@ -50,9 +50,9 @@ impl fmt::Display for Cidr {
 }
 
 impl TryFrom<String> for Cidr {
-    type Error = NoCidr;
+    type Error = ParseCidrError;
 
-    fn try_from(text: String) -> Result<Self, NoCidr> {
+    fn try_from(text: String) -> Result<Self, ParseCidrError> {
         text.parse()
     }
 }
@@ -70,29 +70,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_are_read_and_written() {
-        for (text, shown) in [
+    fn parses_and_normalizes_networks() {
+        for (text, expected) in [
             ("10.1.2.3/8", "10.0.0.0/8"),
             ("192.0.2.7", "192.0.2.7/32"),
             ("0.0.0.0/0", "0.0.0.0/0"),
             ("2001:DB8::1/32", "2001:db8::/32"),
             ("::1", "::1/128"),
         ] {
-            assert_eq!(text.parse::<Cidr>().unwrap().to_string(), shown);
+            assert_eq!(text.parse::<Cidr>().unwrap().to_string(), expected);
         }
-        for wrong in
+        for invalid in
             ["", "a", "10.0.0.0/33", "10.0.0.0/", "10.0.0.0/+8", "10.0.0/8", "::/129", "::ffff:10.0.0.0/104"]
         {
-            assert!(wrong.parse::<Cidr>().is_err(), "{wrong}");
+            assert!(invalid.parse::<Cidr>().is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn address_is_in_a_network_if_its_first_bits_are_the_same() {
+    fn contains_compares_only_prefix_bits() {
         for seed in 0..2_000 {
             let mut random = StdRng::seed_from_u64(seed);
-            let (network, bits) = (random.random::<u32>(), random.random_range(0..=32_u8));
-            // It differs in one bit, before the end of the network's or behind.
+            let network = random.random::<u32>();
+            let bits = random.random_range(0..=32_u8);
+            // Flip one bit, either inside or outside the prefix.
             let bit = random.random_range(0..32_u8);
             let client = network ^ (1 << (31 - bit));
             let cidr: Cidr = format!("{}/{bits}", std::net::Ipv4Addr::from(network)).parse().unwrap();

@@ -1,4 +1,4 @@
-//! What FiberLB asks PrismNET, PlasmaVMC and FlashDNS. No request of a client ever waits for them.
+//! Clients for PrismNET, PlasmaVMC and FlashDNS. Proxied requests never wait for these services.
 
 pub(crate) mod membership;
 
@@ -27,10 +27,10 @@ use crate::{
     metadata::networks::{GuestRecord, VipRecord},
 };
 
-/// Members of one call.
-const BATCH: usize = 200;
+/// The most members to resolve in one RPC.
+const RESOLVE_BATCH_SIZE: usize = 200;
 
-/// The other services. The default has none.
+/// Connections to the other services. The default value has none.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cloud {
     pub(crate) networks: Option<Channel>,
@@ -62,21 +62,22 @@ impl Cloud {
             .ok_or_else(|| Status::failed_precondition("subnets and ports need the setting networks_api"))
     }
 
-    /// One answer for each query.
+    /// Resolves members through PrismNET. Returns one result per query.
     pub(crate) async fn resolve(
         &self,
         project: &str,
         queries: &[MemberQuery],
     ) -> Result<Vec<ResolvedMember>, Status> {
         let mut members = Vec::new();
-        for batch in queries.chunks(BATCH) {
+        for batch in queries.chunks(RESOLVE_BATCH_SIZE) {
             let request = ResolveMembersRequest { project: project.to_owned(), members: batch.to_vec() };
-            members.extend(answer("PrismNET", self.hosts()?.resolve_members(request).await)?.members);
+            let result = self.hosts()?.resolve_members(request).await;
+            members.extend(into_message("PrismNET", result)?.members);
         }
         Ok(members)
     }
 
-    /// The ports of an instance, or of a group.
+    /// Returns the network ports of an instance or an instance group.
     pub(crate) async fn ports(
         &self,
         project: &str,
@@ -91,12 +92,12 @@ impl Cloud {
             instance: instance.to_owned(),
             group: group.to_owned(),
         };
-        answer("PlasmaVMC", GroupsClient::new(channel).resolve_ports(request).await)
+        into_message("PlasmaVMC", GroupsClient::new(channel).resolve_ports(request).await)
     }
 
-    /// The alias and the address of a load balancer in a subnet.
+    /// Creates a load balancer's VIP in a subnet. Returns its alias address and its record.
     pub(crate) async fn create_vip(&self, request: CreateVipRequest) -> Result<(IpAddr, VipRecord), Status> {
-        let vip = answer("PrismNET", self.hosts()?.create_vip(request).await)?;
+        let vip = into_message("PrismNET", self.hosts()?.create_vip(request).await)?;
         Ok((
             parse(&vip.alias)?,
             VipRecord {
@@ -107,7 +108,8 @@ impl Cloud {
         ))
     }
 
-    /// Adds or removes a DNS-01 record; with an empty value, only checks that a zone holds it. Returns whether that zone has secondaries.
+    /// Adds or removes a DNS-01 record; with an empty value, only checks that a zone holds it. Returns
+    /// whether that zone has secondaries.
     pub(crate) async fn set_acme_challenge(
         &self,
         domain: &str,
@@ -124,14 +126,14 @@ impl Cloud {
             value: value.to_owned(),
             remove,
         };
-        Ok(answer("FlashDNS", OwnedNamesClient::new(channel).set_acme_challenge(request).await)?
-            .has_secondaries)
+        let result = OwnedNamesClient::new(channel).set_acme_challenge(request).await;
+        Ok(into_message("FlashDNS", result)?.has_secondaries)
     }
 
     pub(crate) async fn delete_vip(&self, project: &str, balancer: Uuid) -> Result<(), Status> {
         let request =
             DeleteVipRequest { project: project.to_owned(), load_balancer_id: balancer.to_string() };
-        answer("PrismNET", self.hosts()?.delete_vip(request).await).map(drop)
+        into_message("PrismNET", self.hosts()?.delete_vip(request).await).map(drop)
     }
 }
 
@@ -139,9 +141,10 @@ pub(crate) fn random_alias() -> IpAddr {
     Ipv4Addr::from_bits(rand::random_range(ALIASES.start().to_bits()..=ALIASES.end().to_bits())).into()
 }
 
-/// Where a member is; `None`: in no network of PrismNET.
+/// Returns a member's placement in a PrismNET network, or `None` if it is outside all of them.
 pub(crate) fn guest(member: &ResolvedMember) -> Option<GuestRecord> {
-    let (interface, subnet) = (NonZeroU32::new(member.interface)?, member.subnet_id.parse().ok()?);
+    let interface = NonZeroU32::new(member.interface)?;
+    let subnet = member.subnet_id.parse().ok()?;
     Some(GuestRecord { interface, subnet, port: member.port_id.parse().ok(), group: None })
 }
 
@@ -149,8 +152,9 @@ pub(crate) fn parse<T: FromStr>(text: &str) -> Result<T, Status> {
     text.parse().map_err(|_error| Status::internal(format!("invalid value from another service: {text:?}")))
 }
 
-fn answer<T>(service: &str, answered: Result<Response<T>, Status>) -> Result<T, Status> {
-    answered
+/// Extracts the response message, or prefixes the error with the service's name.
+fn into_message<T>(service: &str, result: Result<Response<T>, Status>) -> Result<T, Status> {
+    result
         .map(Response::into_inner)
         .map_err(|status| Status::new(status.code(), format!("{service}: {}", status.message())))
 }

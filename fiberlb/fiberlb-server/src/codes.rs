@@ -2,20 +2,19 @@
 
 use std::{ops::RangeInclusive, str::FromStr};
 
-/// What HTTP has.
-const ALL: RangeInclusive<u16> = 100..=599;
+const VALID_STATUSES: RangeInclusive<u16> = 100..=599;
 
 /// Expected statuses: `200`, `200,202` or `200-204`, and any mixture of these.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Codes(Vec<RangeInclusive<u16>>);
 
-/// A text that names no statuses.
+/// The error for a string that is not a list of HTTP statuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid HTTP status codes")]
 pub(crate) struct MalformedCodes;
 
 impl Default for Codes {
-    /// 200 alone.
+    /// Expects only 200.
     fn default() -> Self {
         Self(vec![200..=200])
     }
@@ -32,12 +31,13 @@ impl FromStr for Codes {
     type Err = MalformedCodes;
 
     fn from_str(text: &str) -> Result<Self, MalformedCodes> {
-        text.split(',').map(range).collect::<Option<_>>().map(Self).ok_or(MalformedCodes)
+        text.split(',').map(parse_range).collect::<Option<_>>().map(Self).ok_or(MalformedCodes)
     }
 }
 
-fn range(text: &str) -> Option<RangeInclusive<u16>> {
-    let status = |text: &str| text.trim().parse::<u16>().ok().filter(|status| ALL.contains(status));
+fn parse_range(text: &str) -> Option<RangeInclusive<u16>> {
+    let status =
+        |text: &str| text.trim().parse::<u16>().ok().filter(|status| VALID_STATUSES.contains(status));
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = status(first)?..=status(last)?;
     (!range.is_empty()).then_some(range)
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn statuses_are_single_listed_or_ranges() {
+    fn parses_single_statuses_lists_and_ranges() {
         for (text, expected) in [
             ("200", [true, false, false]),
             ("200,202", [true, true, false]),
@@ -58,8 +58,8 @@ mod tests {
             let codes: Codes = text.parse().unwrap();
             assert_eq!([200, 202, 301].map(|status| codes.contains(status)), expected, "{text}");
         }
-        for wrong in ["", "200,", "ok", "204-200", "99", "600", "200-", "2e2"] {
-            assert_eq!(wrong.parse::<Codes>(), Err(MalformedCodes), "{wrong}");
+        for invalid in ["", "200,", "ok", "204-200", "99", "600", "200-", "2e2"] {
+            assert_eq!(invalid.parse::<Codes>(), Err(MalformedCodes), "{invalid}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! The desired state: all load balancer records at one revision. Pure.
+//! The desired state: all load balancer records at one revision. Does no I/O.
 //!
-//! Of a record that only newer programs can read, the last form that this one can read stays, and it is noted.
+//! If only a newer release can decode a record, its last readable revision stays in use and the record is
+//! marked as unreadable.
 
 mod checkpoint;
 mod isolation;
@@ -17,19 +18,19 @@ use self::isolation::Isolation;
 pub(crate) use self::unreadable::UnreadableRecords;
 use crate::{
     codes::Codes,
-    handling::regex,
+    handling::compile_regex,
     metadata::{
         addresses::AddressPools,
         handling::{Comparison, PartRecord},
-        keys::{self, Place},
+        keys::{self, ParsedKey},
         records::{BalancerRecord, CertificateRecord, CheckRecord, ListenerRecord, MemberRecord, PoolRecord},
     },
 };
 
-/// What is wanted. A clone is cheap, as it shares the pools.
+/// All records that the data plane needs. Clones are cheap because they share the pools.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DesiredState {
-    /// Of the last revision that changed anything here.
+    /// The version of the last revision that changed this state.
     pub(crate) version: Version,
     pub(crate) balancers: BTreeMap<Uuid, BalancerRecord>,
     /// The projects of load balancers and certificates.
@@ -39,44 +40,44 @@ pub(crate) struct DesiredState {
     pub(crate) certificates: BTreeMap<Uuid, Arc<CertificateRecord>>,
     pub(crate) address_pools: AddressPools,
     pub(crate) isolation: Isolation,
-    /// What is older in here than it is wanted.
-    pub(crate) unread: UnreadableRecords,
+    /// The records that are outdated here because their latest revision could not be decoded.
+    pub(crate) unreadable: UnreadableRecords,
 }
 
-/// A pool with its members. It is replaced when anything of it changes.
+/// A pool with its members. Any change to either replaces the whole value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DesiredPool {
-    /// `None`: only members of it are known yet.
+    /// `None` if only the pool's members have been seen so far.
     pub(crate) record: Option<PoolRecord>,
     pub(crate) members: BTreeMap<SocketAddr, MemberRecord>,
 }
 
 impl DesiredState {
-    fn try_put(&mut self, place: Place, key: &str, value: &[u8]) -> Result<(), StoreError> {
-        match place {
-            Place::Balancer(id) => {
+    fn try_put(&mut self, parsed_key: ParsedKey, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        match parsed_key {
+            ParsedKey::Balancer(id) => {
                 self.projects.insert(id, keys::project_of(key).to_owned());
                 self.balancers.insert(id, decode(key, value)?);
             }
-            Place::Listener(id) => {
+            ParsedKey::Listener(id) => {
                 let record: ListenerRecord = decode(key, value)?;
-                ensure_policies(&record).map_err(|why| StoreError::corrupt(key, why))?;
+                validate_policies(&record).map_err(|reason| StoreError::corrupt(key, reason))?;
                 self.listeners.insert(id, record);
             }
-            Place::Pool(id) => {
+            ParsedKey::Pool(id) => {
                 let record: PoolRecord = decode(key, value)?;
-                ensure_codes(&record).map_err(|why| StoreError::corrupt(key, why))?;
+                validate_expected_codes(&record).map_err(|reason| StoreError::corrupt(key, reason))?;
                 self.pool(id).record = Some(record);
             }
-            Place::Member(pool, address) => {
+            ParsedKey::Member(pool, address) => {
                 let record = decode(key, value)?;
                 self.pool(pool).members.insert(address, record);
             }
-            Place::Certificate(id) => {
+            ParsedKey::Certificate(id) => {
                 self.projects.insert(id, keys::project_of(key).to_owned());
                 self.certificates.insert(id, Arc::new(decode(key, value)?));
             }
-            Place::AddressPools => self.address_pools = decode(key, value)?,
+            ParsedKey::AddressPools => self.address_pools = decode(key, value)?,
         }
         Ok(())
     }
@@ -97,8 +98,8 @@ impl DesiredState {
         self.projects.get(&balancer).map_or("", String::as_str)
     }
 
-    /// Whether some form is known of a load balancer, a listener, a pool or a certificate.
-    pub(crate) fn knows(&self, id: Uuid) -> bool {
+    /// True if any readable revision of this load balancer, listener, pool or certificate is present.
+    pub(crate) fn contains(&self, id: Uuid) -> bool {
         self.balancers.contains_key(&id)
             || self.listeners.contains_key(&id)
             || self.certificates.contains_key(&id)
@@ -120,30 +121,33 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
-        let Some(place) = keys::place(key) else { return self.apply_isolation(key, Some(value)) };
-        let read = self.try_put(place, key, value);
-        if let Err(error) = &read {
+        let Some(parsed_key) = keys::parse(key) else { return self.apply_isolation(key, Some(value)) };
+        let result = self.try_put(parsed_key, key, value);
+        if let Err(error) = &result {
             tracing::error!(error = %chain(error), "this version cannot read a record, and keeps using its previous revision");
         }
-        self.unread.note(place, read.is_err().then_some(value));
+        self.unreadable.update(parsed_key, result.is_err().then_some(value));
         true
     }
 
     fn remove(&mut self, key: &str) -> bool {
-        let Some(place) = keys::place(key) else { return self.apply_isolation(key, None) };
-        self.unread.note(place, None);
-        match place {
-            Place::Balancer(id) => drop((self.balancers.remove(&id), self.projects.remove(&id))),
-            Place::Listener(id) => drop(self.listeners.remove(&id)),
-            Place::Pool(id) => self.pool(id).record = None,
-            Place::Member(pool, address) => drop(self.pool(pool).members.remove(&address)),
-            Place::Certificate(id) => {
+        let Some(parsed_key) = keys::parse(key) else { return self.apply_isolation(key, None) };
+        self.unreadable.update(parsed_key, None);
+        match parsed_key {
+            ParsedKey::Balancer(id) => {
+                self.balancers.remove(&id);
+                self.projects.remove(&id);
+            }
+            ParsedKey::Listener(id) => drop(self.listeners.remove(&id)),
+            ParsedKey::Pool(id) => self.pool(id).record = None,
+            ParsedKey::Member(pool, address) => drop(self.pool(pool).members.remove(&address)),
+            ParsedKey::Certificate(id) => {
                 self.certificates.remove(&id);
                 self.projects.remove(&id);
             }
-            Place::AddressPools => self.address_pools = AddressPools::default(),
+            ParsedKey::AddressPools => self.address_pools = AddressPools::default(),
         }
-        if let Place::Pool(id) | Place::Member(id, _) = place
+        if let ParsedKey::Pool(id) | ParsedKey::Member(id, _) = parsed_key
             && *self.pool(id) == DesiredPool::default()
         {
             self.pools.remove(&id);
@@ -151,30 +155,30 @@ impl photon_records::DesiredState for DesiredState {
         true
     }
 
-    fn after(mut self, before: &Self) -> Self {
-        let unread = self.unread.clone();
-        for id in unread.objects() {
-            self.balancers.extend(before.balancers.get(&id).map(|known| (id, known.clone())));
-            self.listeners.extend(before.listeners.get(&id).map(|known| (id, known.clone())));
-            self.certificates.extend(before.certificates.get(&id).map(|known| (id, Arc::clone(known))));
-            if let Some(known) = before.pools.get(&id).and_then(|pool| pool.record.clone()) {
-                self.pool(id).record = Some(known);
+    fn after(mut self, previous: &Self) -> Self {
+        let unreadable = self.unreadable.clone();
+        for id in unreadable.objects() {
+            self.balancers.extend(previous.balancers.get(&id).map(|record| (id, record.clone())));
+            self.listeners.extend(previous.listeners.get(&id).map(|record| (id, record.clone())));
+            self.certificates.extend(previous.certificates.get(&id).map(|record| (id, Arc::clone(record))));
+            if let Some(record) = previous.pools.get(&id).and_then(|pool| pool.record.clone()) {
+                self.pool(id).record = Some(record);
             }
         }
-        for (pool, address) in unread.seats() {
-            let known = before.pools.get(&pool).and_then(|pool| pool.members.get(&address));
-            if let Some(known) = known {
-                self.pool(pool).members.insert(address, known.clone());
+        for (pool, address) in unreadable.member_slots() {
+            let record = previous.pools.get(&pool).and_then(|pool| pool.members.get(&address));
+            if let Some(record) = record {
+                self.pool(pool).members.insert(address, record.clone());
             }
         }
-        if unread.address_pools {
-            self.address_pools = before.address_pools.clone();
+        if unreadable.address_pools {
+            self.address_pools = previous.address_pools.clone();
         }
         self
     }
 
     fn has_unread(&self) -> bool {
-        !self.unread.is_empty()
+        !self.unreadable.is_empty()
     }
 
     fn save(&self) -> io::Result<Vec<u8>> {
@@ -186,18 +190,19 @@ impl photon_records::DesiredState for DesiredState {
     }
 }
 
-/// Makes sure that all policies mean something here: the others alone would let through what one of them rejects.
-fn ensure_policies(listener: &ListenerRecord) -> Result<(), String> {
+/// Checks that this release can compile every policy. Applying only some of them could admit requests that
+/// another one rejects.
+fn validate_policies(listener: &ListenerRecord) -> Result<(), String> {
     let rules = listener.handling.policies.iter().flat_map(|policy| &policy.rules);
     let mut expressions = rules.filter(|rule| rule.comparison == Comparison::Regex);
-    expressions.try_for_each(|rule| regex(&rule.value, rule.part == PartRecord::HostName).map(drop))
+    expressions.try_for_each(|rule| compile_regex(&rule.value, rule.part == PartRecord::HostName).map(drop))
 }
 
-/// The same for the statuses that checks expect.
-fn ensure_codes(pool: &PoolRecord) -> Result<(), String> {
+/// Checks that this release can parse the health monitor's expected statuses.
+fn validate_expected_codes(pool: &PoolRecord) -> Result<(), String> {
     match pool.monitor.as_ref().map(|monitor| &monitor.check) {
         Some(CheckRecord::Http { codes, .. } | CheckRecord::Https { codes, .. }) => {
-            codes.parse::<Codes>().map(drop).map_err(|malformed| format!("{codes}: {malformed}"))
+            codes.parse::<Codes>().map(drop).map_err(|error| format!("{codes}: {error}"))
         }
         _ => Ok(()),
     }
@@ -217,73 +222,79 @@ mod tests {
     }
 
     #[test]
-    fn pool_is_there_for_as_long_as_anything_of_it_is() {
-        let (pool, address) = (Uuid::now_v7(), "10.0.0.5:80".parse().unwrap());
-        let (record, member) = (examples::pool(Uuid::nil()), examples::member());
+    fn pool_entry_remains_until_record_and_members_are_gone() {
+        let pool = Uuid::now_v7();
+        let address = "10.0.0.5:80".parse().unwrap();
+        let record = examples::pool(Uuid::nil());
+        let member = examples::member();
         let keys = [keys::member("shop", pool, address), keys::object(Kind::Pool, "shop", pool)];
         let values = [encode(&member).unwrap(), encode(&record).unwrap()];
-        let mut wanted = DesiredState::default();
+        let mut desired = DesiredState::default();
         let events =
             keys.iter().cloned().zip(values.map(Some)).map(|(key, value)| event(key, value)).collect();
-        assert!(wanted.apply(Revision { version: Version(7), events }));
+        assert!(desired.apply(Revision { version: Version(7), events }));
         let members = BTreeMap::from([(address, member)]);
-        assert_eq!(*wanted.pools[&pool], DesiredPool { record: Some(record), members });
-        for (key, are_left) in keys.into_iter().zip([true, false]) {
-            wanted.apply(Revision { version: Version(8), events: vec![event(key, None)] });
-            assert_eq!(wanted.pools.contains_key(&pool), are_left);
+        assert_eq!(*desired.pools[&pool], DesiredPool { record: Some(record), members });
+        for (key, is_present) in keys.into_iter().zip([true, false]) {
+            desired.apply(Revision { version: Version(8), events: vec![event(key, None)] });
+            assert_eq!(desired.pools.contains_key(&pool), is_present);
         }
-        assert_eq!(wanted.version, Version(8));
+        assert_eq!(desired.version, Version(8));
     }
 
     #[test]
-    fn revision_of_other_records_changes_nothing() {
-        let mut wanted = DesiredState::default();
-        let events = vec![event(keys::machine("host-1"), Some(Bytes::from_static(b"{}")))];
-        assert!(!wanted.apply(Revision { version: Version(7), events }));
-        assert_eq!(wanted.version, Version::ABSENT);
+    fn unrelated_revision_changes_nothing() {
+        let mut desired = DesiredState::default();
+        let events = vec![event(keys::node("host-1"), Some(Bytes::from_static(b"{}")))];
+        assert!(!desired.apply(Revision { version: Version(7), events }));
+        assert_eq!(desired.version, Version::ABSENT);
     }
 
     #[test]
-    fn record_that_only_newer_programs_can_read_leaves_what_there_was() {
-        let (id, balancer) = (Uuid::now_v7(), examples::balancer());
+    fn unreadable_record_keeps_previous_revision() {
+        let id = Uuid::now_v7();
+        let balancer = examples::balancer();
         let key = keys::object(Kind::Balancer, "shop", id);
-        let mut wanted = DesiredState::default();
-        wanted.put(&key, &encode(&balancer).unwrap());
+        let mut desired = DesiredState::default();
+        desired.put(&key, &encode(&balancer).unwrap());
         let newer = br#"{"kind":"LoadBalancer","schema":99,"record":{}}"#;
-        wanted.put(&key, newer);
-        assert!(wanted.balancers[&id] == balancer && wanted.unread.has(id));
-        // All records are read anew, without any that this program could read.
-        let mut listed = DesiredState::default();
-        listed.put(&key, newer);
-        assert!(!listed.knows(id));
-        wanted = listed.after(&wanted);
-        assert!(wanted.balancers[&id] == balancer && wanted.unread.has(id));
-        wanted.put(&key, &encode(&balancer).unwrap());
-        assert!(wanted.unread.is_empty());
+        desired.put(&key, newer);
+        assert!(desired.balancers[&id] == balancer && desired.unreadable.contains(id));
+        // Simulate a full relist, which sees only the unreadable revision.
+        let mut relisted = DesiredState::default();
+        relisted.put(&key, newer);
+        assert!(!relisted.contains(id));
+        desired = relisted.after(&desired);
+        assert!(desired.balancers[&id] == balancer && desired.unreadable.contains(id));
+        desired.put(&key, &encode(&balancer).unwrap());
+        assert!(desired.unreadable.is_empty());
     }
 
     #[test]
-    fn member_that_cannot_be_read_stays_as_it_was_until_it_goes() {
-        let (pool, address, member) = (Uuid::now_v7(), "10.0.0.5:80".parse().unwrap(), examples::member());
+    fn unreadable_member_keeps_previous_revision_until_deleted() {
+        let pool = Uuid::now_v7();
+        let address = "10.0.0.5:80".parse().unwrap();
+        let member = examples::member();
         let key = keys::member("shop", pool, address);
-        let mut wanted = DesiredState::default();
-        wanted.put(&key, &encode(&member).unwrap());
+        let mut desired = DesiredState::default();
+        desired.put(&key, &encode(&member).unwrap());
         let newer = format!(r#"{{"kind":"Member","schema":99,"record":{{"id":"{}"}}}}"#, member.id);
-        let mut listed = DesiredState::default();
-        listed.put(&key, newer.as_bytes());
-        wanted = listed.after(&wanted);
-        assert_eq!(wanted.pools[&pool].members[&address], member);
-        assert_eq!(wanted.unread.members(pool).collect::<Vec<_>>(), [(address, member.id)]);
-        wanted.apply(Revision { version: Version(8), events: vec![event(key, None)] });
-        assert!(wanted.pools.is_empty() && wanted.unread.is_empty());
+        let mut relisted = DesiredState::default();
+        relisted.put(&key, newer.as_bytes());
+        desired = relisted.after(&desired);
+        assert_eq!(desired.pools[&pool].members[&address], member);
+        assert_eq!(desired.unreadable.members(pool).collect::<Vec<_>>(), [(address, member.id)]);
+        desired.apply(Revision { version: Version(8), events: vec![event(key, None)] });
+        assert!(desired.pools.is_empty() && desired.unreadable.is_empty());
     }
 
     #[test]
-    fn listener_with_a_policy_that_means_nothing_here_stays_as_it_was() {
-        let (id, listener) = (Uuid::now_v7(), examples::listener(Uuid::nil(), 80, None));
+    fn listener_with_uncompilable_policy_keeps_previous_revision() {
+        let id = Uuid::now_v7();
+        let listener = examples::listener(Uuid::nil(), 80, None);
         let key = keys::object(Kind::Listener, "shop", id);
-        let mut wanted = DesiredState::default();
-        wanted.put(&key, &encode(&listener).unwrap());
+        let mut desired = DesiredState::default();
+        desired.put(&key, &encode(&listener).unwrap());
         let rule = r#"{"id":"00000000-0000-0000-0000-000000000000","is_enabled":true,"part":"path","comparison":"regex","value":"(","is_inverted":false}"#;
         let stamp = r#"{"created_unix_ms":0,"updated_unix_ms":0,"updated_by":""}"#;
         let policy = format!(
@@ -291,7 +302,7 @@ mod tests {
         );
         let mut newer = listener.clone();
         newer.handling.policies.push(serde_json::from_str(&policy).unwrap());
-        wanted.put(&key, &encode(&newer).unwrap());
-        assert!(wanted.listeners[&id] == listener && wanted.unread.has(id));
+        desired.put(&key, &encode(&newer).unwrap());
+        assert!(desired.listeners[&id] == listener && desired.unreadable.contains(id));
     }
 }

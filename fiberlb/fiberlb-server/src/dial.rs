@@ -1,4 +1,5 @@
-//! Sockets to members. One in a network of PrismNET is reached only by that network's interface, whoever else has its address.
+//! Opens sockets to members. A member in a PrismNET network is reached only through that network's interface,
+//! because its address may also exist elsewhere.
 
 use std::{io, net::SocketAddr, num::NonZeroU32};
 
@@ -13,12 +14,13 @@ pub(crate) fn socket(address: SocketAddr, interface: Option<NonZeroU32>, kind: T
     Ok(socket)
 }
 
-/// A socket that is not connected yet.
+/// Returns an unconnected TCP socket.
 pub(crate) fn tcp(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<TcpSocket> {
-    Ok(TcpSocket::from_std_stream(socket(address, interface, Type::STREAM)?.into()))
+    let socket = socket(address, interface, Type::STREAM)?;
+    Ok(TcpSocket::from_std_stream(socket.into()))
 }
 
-/// A socket that sends to this address alone, and hears nobody else.
+/// Returns a UDP socket connected to `address`, so it exchanges datagrams only with that peer.
 pub(crate) fn udp(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<UdpSocket> {
     let socket = socket(address, interface, Type::DGRAM)?;
     socket.connect(&address.into())?;

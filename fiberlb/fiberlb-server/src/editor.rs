@@ -1,7 +1,7 @@
-//! The only place where load balancers, and all that they have, are created, changed and deleted.
+//! The only place where load balancers and their child resources are created, updated and deleted.
 //!
-//! A [`Change`] reads what it depends on and decides. How it is committed, and decided again if somebody else was first, is the same for all
-//! services: see [`TransactionRunner`].
+//! A [`Change`] reads the records that it depends on and stages writes. Committing, and retrying after a
+//! conflict, works the same in all services: see [`TransactionRunner`].
 
 mod addresses;
 mod balancers;
@@ -44,23 +44,23 @@ pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
     addresses::AddressError,
-    balancers::{CreateBalancer, DeleteBalancer, Founded, UpdateBalancer},
+    balancers::{CreateBalancer, CreatedBalancer, DeleteBalancer, UpdateBalancer},
     budgets::SetBudgets,
     certificates::{CreateCertificate, DeleteCertificate, UpdateCertificate},
     guests::SyncGuests,
     hosts::SyncHost,
     listeners::{CreateListener, DeleteListener, UpdateListener},
     members::{CreateMember, DeleteMember, UpdateMember},
-    orders::{ClaimOrder, NoteOrder, Step},
+    orders::{ClaimOrder, OrderStep, RecordOrderStep},
     policies::{CreatePolicy, DeletePolicy, UpdatePolicy, find_policy},
     pools::{CreatePool, DeletePool, UpdatePool},
     projects::{CloseProject, LimitProject},
-    read::member_of,
-    secrets::{JoinSecrets, KeepSecret},
+    read::decode_member,
+    secrets::{JoinSecrets, StoreSecret},
     sets::{CreateDefaultPool, DetachPool, ReplaceMembers},
 };
 use crate::{
-    certificates::{Unsealed, Vault},
+    certificates::{Vault, VaultError},
     cloud::Cloud,
     config::Ports,
     metadata::{
@@ -71,55 +71,55 @@ use crate::{
     spec::{Invalid, quoted},
 };
 
-/// Where a member is.
+/// Identifies a member by its pool and address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct MemberSlot {
     pub(crate) pool: Uuid,
     pub(crate) address: SocketAddr,
 }
 
-/// Why something was not changed, or not found.
+/// An error from reading or changing resources.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("there is no {} {named:?} in the project", kind.word())]
-    Missing { kind: Kind, named: String },
+    #[error("there is no {} {named:?} in the project", kind.display_name())]
+    NotFound { kind: Kind, named: String },
     #[error("there is no policy {named:?} at the listener")]
     NoPolicy { named: String },
-    #[error("the project already has a {} {name:?}", kind.word())]
+    #[error("the project already has a {} {name:?}", kind.display_name())]
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
-    #[error("protocol_port: {port} is taken {}{}", taken_at(*address, *listener), sharing_hint(*port))]
+    #[error("protocol_port: {port} is taken {}{}", describe_port_owner(*address, *listener), sharing_hint(*port))]
     PortTaken {
         port: u16,
         address: Option<IpAddr>,
-        /// `None`: it is another project's.
+        /// The listener that has the port, or `None` if it belongs to another project.
         listener: Option<Uuid>,
     },
     #[error("the pool already has a member at {address}")]
-    Seated { address: SocketAddr },
-    #[error("the {} is in use by {by} {user}", kind.word())]
+    MemberExists { address: SocketAddr },
+    #[error("the {} is in use by {by} {user}", kind.display_name())]
     InUse { kind: Kind, by: String, user: String },
     #[error("expected_version: the current version is {found}, not {expected}")]
-    Changed { expected: Version, found: Version },
+    VersionMismatch { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] QuotaError),
+    Quota(#[from] QuotaError),
     #[error(transparent)]
     Address(#[from] AddressError),
     #[error(
         "too many listeners, pools and members in one request; create a few hundred and add the rest afterwards"
     )]
-    TooMuch,
+    TooLarge,
     #[error("ACME is not enabled; add an [acme] section to FiberLB's configuration")]
-    NoCa,
+    AcmeDisabled,
     #[error(transparent)]
-    Unsealed(#[from] Unsealed),
-    /// A refusal with its own status code, such as that of another service.
+    Vault(#[from] VaultError),
+    /// An error with its own status code, such as one from another service.
     #[error("{1}")]
     Service(tonic::Code, String),
-    /// Whatever the change was; but what is too much is said above.
+    /// The commit failed. An oversized commit is reported as [`Self::TooMuch`] instead.
     #[error(transparent)]
     Commit(CommitError),
 }
@@ -127,7 +127,7 @@ pub(crate) enum EditError {
 impl From<CommitError> for EditError {
     fn from(error: CommitError) -> Self {
         match error {
-            CommitError::TooMuch => Self::TooMuch,
+            CommitError::TooMuch => Self::TooLarge,
             error => Self::Commit(error),
         }
     }
@@ -164,80 +164,80 @@ fn sharing_hint(port: u16) -> &'static str {
     }
 }
 
-fn taken_at(address: Option<IpAddr>, listener: Option<Uuid>) -> String {
-    let at = address.map_or_else(|| "on all nodes".to_owned(), |address| format!("at {address}"));
+fn describe_port_owner(address: Option<IpAddr>, listener: Option<Uuid>) -> String {
+    let location = address.map_or_else(|| "on all nodes".to_owned(), |address| format!("at {address}"));
     match listener {
-        Some(listener) => format!("{at} by listener {listener}"),
-        None => at,
+        Some(listener) => format!("{location} by listener {listener}"),
+        None => location,
     }
 }
 
 impl EditError {
-    /// What was wrong was in one of several things of the same request.
+    /// Prefixes the field path of a validation error with `list[index]`.
     fn within(self, list: &str, index: usize) -> Self {
         match self {
-            Self::Invalid(invalid) => Self::Invalid(invalid.within(list, index)),
+            Self::Invalid(invalid) => Self::Invalid(invalid.in_list(list, index)),
             other => other,
         }
     }
 }
 
-/// A change that is decided by what there is.
+/// A change whose writes depend on the current records.
 pub(crate) trait Change: Sync {
-    /// What it has made.
-    type Made: Send;
+    /// The value returned to the caller after the commit.
+    type Output: Send;
     /// Whether its updates pass even when the project's metadata budget is exhausted.
     const IS_MAINTENANCE: bool = false;
 
-    /// Puts the change together.
+    /// Reads the current state and stages the writes. Runs again if the commit conflicts.
     fn decide(
         &self,
         transaction: &mut Transaction<'_, '_>,
-    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, EditError>> + Send;
 }
 
-/// A change, and where and by whom it is made.
+/// A change, with its project and author.
 struct Edit<'a, C> {
     editor: &'a Editor,
     project: &'a str,
     author: &'a Author,
     change: &'a C,
-    /// The load balancer that gets or loses a port in PrismNET, through all attempts.
+    /// The load balancer whose PrismNET port is being created or deleted. Shared by all attempts.
     vip: OnceLock<Uuid>,
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Made = C::Made;
+    type Output = C::Output;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {
         let mut transaction =
             Transaction::new(self.editor, (self.project, self.author), &self.vip, records).await?;
-        let made = self.change.decide(&mut transaction).await?;
+        let output = self.change.decide(&mut transaction).await?;
         Box::pin(transaction.check_host_names()).await?;
         let may_grow = self.author.is_operator || C::IS_MAINTENANCE;
         Box::pin(self.editor.metadata.admit(
             transaction.records,
             self.project,
-            &mut transaction.held,
+            &mut transaction.usage,
             may_grow,
         ))
         .await?;
         transaction.finish()?;
-        Ok(made)
+        Ok(output)
     }
 }
 
-/// Reads and changes what projects have. Clones share the queues.
+/// Reads and changes the resources of projects. Clones share the commit queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
     runner: TransactionRunner,
-    reserved: Arc<[Ports]>,
-    /// Several things of a kind may have the same name.
-    shares_names: bool,
+    reserved_ports: Arc<[Ports]>,
+    /// Whether resources of one kind may have the same name.
+    allows_duplicate_names: bool,
     vault: Arc<Vault>,
-    /// Certificates may be such that a CA is asked for them.
-    takes_orders: bool,
+    /// Whether certificates may be ordered from an ACME CA.
+    is_acme_enabled: bool,
     pub(crate) cloud: Cloud,
     /// The source of domain grants.
     projects: Option<Projects>,
@@ -246,13 +246,13 @@ pub(crate) struct Editor {
 }
 
 impl Editor {
-    pub(crate) fn new(store: ServiceStore, reserved: Vec<Ports>) -> Self {
+    pub(crate) fn new(store: ServiceStore, reserved_ports: Vec<Ports>) -> Self {
         Self {
             runner: TransactionRunner::new(store),
-            reserved: reserved.into(),
-            shares_names: false,
+            reserved_ports: reserved_ports.into(),
+            allows_duplicate_names: false,
             vault: Arc::default(),
-            takes_orders: false,
+            is_acme_enabled: false,
             cloud: Cloud::default(),
             projects: None,
             gate: FeatureGate::open(),
@@ -263,43 +263,43 @@ impl Editor {
         }
     }
 
-    /// The same, for a protocol that lets several things have the same name.
-    pub(crate) fn sharing_names(&self) -> Self {
-        Self { shares_names: true, ..self.clone() }
+    /// Returns a clone for APIs, such as Octavia's, in which names need not be unique.
+    pub(crate) fn with_duplicate_names(&self) -> Self {
+        Self { allows_duplicate_names: true, ..self.clone() }
     }
 
-    /// Seals private keys there. Without it, nobody creates certificates.
-    pub(crate) fn sealing_in(self, vault: Arc<Vault>) -> Self {
+    /// Sets the vault that seals private keys. Without one, certificates cannot be created.
+    pub(crate) fn with_vault(self, vault: Arc<Vault>) -> Self {
         Self { vault, ..self }
     }
 
-    /// Asks these services for what changes name.
-    pub(crate) fn in_cloud(self, cloud: Cloud) -> Self {
+    /// Sets the services that resolve the subnets, instances and DNS names in changes.
+    pub(crate) fn with_cloud(self, cloud: Cloud) -> Self {
         Self { cloud, ..self }
     }
 
-    /// Applies the projects' domain grants, and refuses settings that older nodes would ignore until `gate` opens.
+    /// Applies the projects' domain grants, and refuses settings that older nodes would ignore until `gate`
+    /// opens.
     pub(crate) fn with_isolation(self, projects: Projects, gate: FeatureGate) -> Self {
         let metadata = self.metadata.with_gate(gate.clone());
         Self { projects: Some(projects), gate, metadata, ..self }
     }
 
-    /// Carries out a change in a project; returns what it has made, and the version of the change.
+    /// Commits a change in a project. Returns its output and the version of the commit.
     pub(crate) async fn edit<C: Change>(
         &self,
         project: &str,
         author: &Author,
         change: &C,
-    ) -> Result<(C::Made, Version), EditError> {
+    ) -> Result<(C::Output, Version), EditError> {
         let edit = Edit { editor: self, project, author, change, vip: OnceLock::new() };
-        let edited = Box::pin(self.runner.edit(project, &edit)).await;
+        let result = Box::pin(self.runner.edit(project, &edit)).await;
         // A commit of unknown outcome may still take effect.
-        if let Some(balancer) =
-            edit.vip.get().filter(|_| !matches!(edited, Err(EditError::Commit(CommitError::Store(_)))))
-        {
+        let is_indeterminate = matches!(result, Err(EditError::Commit(CommitError::Store(_))));
+        if let Some(balancer) = edit.vip.get().filter(|_| !is_indeterminate) {
             Box::pin(self.release_vip(project, *balancer)).await;
         }
-        edited
+        result
     }
 }
 

@@ -1,6 +1,6 @@
 //! A listener's request handling in the plan: access control, forwarded headers and routing policies.
 //!
-//! A listener that has nothing of this pays nothing for it: what is not there is not looked at.
+//! Features that a listener does not configure are skipped, and cost nothing per request.
 
 mod entry;
 mod forwarding;
@@ -19,32 +19,33 @@ use fiberlb_http::{Forwarded, Scheme};
 use uuid::Uuid;
 
 pub(crate) use self::{
-    entry::{Entry, Guest},
+    entry::{AccessControl, ClientPermit},
     head::HeadEdits,
-    identity::{Identity, NOBODY},
+    identity::{ANONYMOUS, Identity},
     local_response::LocalResponse,
-    policies::{Policies, Way},
-    rule::regex,
+    policies::{Policies, PolicyDecision},
+    rule::compile_regex,
     view::host_name,
 };
 use crate::{
     cidr::Cidr,
     metadata::{
-        handling::{HandlingRecord, Passed, RewriteRecord},
+        handling::{HandlingRecord, PassthroughHeaders, RewriteRecord},
         tls::CertificateHeader,
     },
     plan::Pool,
 };
 
-/// What is the same as before is the same object.
+/// A listener's compiled request handling. Unchanged access rules and policies are shared with the previous
+/// plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Handling {
-    pub(crate) passed: Passed,
-    /// `None`: everybody gets in.
-    pub(crate) entry: Option<Arc<Entry>>,
+    pub(crate) passthrough: PassthroughHeaders,
+    /// `None` if all clients are admitted without limits.
+    pub(crate) access: Option<Arc<AccessControl>>,
     /// `None`: all requests go to the default pool.
     pub(crate) policies: Option<Arc<Policies>>,
-    /// Those that policies choose.
+    /// The pools that the policies route to.
     pub(crate) pools: Vec<Arc<Pool>>,
     pub(crate) rewrite: Option<Arc<RewriteRecord>>,
     pub(crate) access_log: bool,
@@ -56,71 +57,77 @@ pub(crate) struct Handling {
 }
 
 impl Handling {
-    /// That of a record. `before` is what the same listener did until now.
-    pub(crate) fn next(
-        before: Option<&Self>,
+    /// Compiles `record`, reusing the unchanged parts of the listener's `previous` handling.
+    pub(crate) fn from_record(
+        previous: Option<&Self>,
         record: &HandlingRecord,
         pools: &BTreeMap<Uuid, Arc<Pool>>,
     ) -> Self {
-        let entry = before.and_then(|before| before.entry.as_ref());
-        let policies = before.and_then(|before| before.policies.as_ref());
-        let answers = |pool: Uuid| pools.get(&pool).is_some_and(|pool| pool.is_enabled());
-        let mut chosen: Vec<Uuid> = record.policies.iter().flat_map(|policy| policy.pools()).collect();
-        chosen.sort_unstable();
-        chosen.dedup();
+        let access = previous.and_then(|previous| previous.access.as_ref());
+        let policies = previous.and_then(|previous| previous.policies.as_ref());
+        let is_pool_enabled = |pool: Uuid| pools.get(&pool).is_some_and(|pool| pool.is_enabled());
+        let mut pool_ids: Vec<Uuid> = record.policies.iter().flat_map(|policy| policy.pools()).collect();
+        pool_ids.sort_unstable();
+        pool_ids.dedup();
         Self {
-            passed: record.passed,
+            passthrough: record.passed,
             normalizes_path: normalize::is_needed(record),
             replaces_forwarded: record.replaces_forwarded,
             trusted_proxies: record.trusted_proxies.clone(),
             rewrite: record.rewrite.shared(),
             access_log: record.access_log,
             abort_on_close: record.abort_on_close,
-            entry: Entry::next(entry, record),
-            policies: Policies::next(policies, &rewrite::inherited(record), answers),
-            pools: chosen.iter().filter_map(|pool| pools.get(pool)).cloned().collect(),
+            access: AccessControl::from_record(access, record),
+            policies: Policies::from_records(
+                policies,
+                &rewrite::merge_into_policies(record),
+                is_pool_enabled,
+            ),
+            pools: pool_ids.iter().filter_map(|pool| pools.get(pool)).cloned().collect(),
         }
     }
 
-    /// The same without any policies.
+    /// Returns a copy without policies.
     pub(crate) fn without_policies(&self) -> Self {
         Self { policies: None, pools: Vec::new(), ..self.clone() }
     }
 
-    /// Whether a member could read a target as another path than the one that was routed.
+    /// True if a member could interpret `target` as a different path than the one that was routed.
     pub(crate) fn is_ambiguous(&self, target: &str) -> bool {
         self.normalizes_path && normalize::hides_parent_segment(target)
     }
 
-    /// Whether clients may come from there.
+    /// True if connections from this address are allowed.
     pub(crate) fn allows(&self, client: IpAddr) -> bool {
-        self.entry.as_ref().is_none_or(|entry| entry.allows(client) || self.is_trusted(client))
+        self.access.as_ref().is_none_or(|access| access.allows(client) || self.is_trusted(client))
     }
 
-    /// A client has connected; `None`: it is not let in.
-    pub(crate) fn enter(&self, client: IpAddr) -> Option<Guest> {
-        match &self.entry {
+    /// Admits a new connection, or returns `None` to reject it.
+    pub(crate) fn admit(&self, client: IpAddr) -> Option<ClientPermit> {
+        match &self.access {
             // A trusted proxy's clients are checked with each request.
-            Some(entry) if !self.is_trusted(client) => entry.enter(client),
-            _ => Some(Guest::default()),
+            Some(access) if !self.is_trusted(client) => access.admit(client),
+            _ => Some(ClientPermit::default()),
         }
     }
 }
 
-/// What members are told of a client, who has an identity if it was asked for a certificate, of which they are `told` so much.
-pub(crate) fn forwarded(
+/// Builds the headers that describe a client to members. `identity` is set if the listener requested a client
+/// certificate, and `certificate_headers` selects which of its details to send.
+pub(crate) fn forwarded_headers(
     client: IpAddr,
     scheme: Scheme,
     port: u16,
-    passed: Passed,
+    passthrough: PassthroughHeaders,
     identity: Option<&Identity>,
-    told: &[CertificateHeader],
+    certificate_headers: &[CertificateHeader],
 ) -> Forwarded {
     let headers = [
-        ("X-Forwarded-For", passed.x_forwarded_for),
-        ("X-Forwarded-Port", passed.x_forwarded_port),
-        ("X-Forwarded-Proto", passed.x_forwarded_proto),
+        ("X-Forwarded-For", passthrough.x_forwarded_for),
+        ("X-Forwarded-Port", passthrough.x_forwarded_port),
+        ("X-Forwarded-Proto", passthrough.x_forwarded_proto),
     ];
     let names = headers.into_iter().filter(|(_, is_passed)| *is_passed).map(|(name, _)| name);
-    identity::tell(names.fold(Forwarded::new(client, scheme, port), Forwarded::passing), identity, told)
+    let base = names.fold(Forwarded::new(client, scheme, port), Forwarded::passing);
+    identity::add_certificate_headers(base, identity, certificate_headers)
 }

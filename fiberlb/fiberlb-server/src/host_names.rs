@@ -50,7 +50,7 @@ type Index = BTreeMap<String, BTreeSet<NameUse>>;
 #[derive(Debug, Default)]
 pub(crate) struct HostNames {
     by_name: Index,
-    /// By the name without its first label, which is the range of a wildcard.
+    /// Uses by parent domain, which groups the names that one wildcard matches.
     by_parent: Index,
     /// The projects that use a name or have a grant.
     owners: BTreeSet<String>,
@@ -89,7 +89,7 @@ impl HostNames {
             if !is_explicit {
                 let is_uploaded =
                     |id: &Uuid| state.certificates.get(id).is_some_and(|record| record.acme.is_none());
-                let certificates = listener.certificates.iter().flat_map(|shown| shown.all());
+                let certificates = listener.certificates.iter().flat_map(|served| served.all());
                 hosts.extend(certificates.filter(is_uploaded).flat_map(subject_names));
                 hosts.extend(routed_hosts(listener));
                 hosts.retain(|host| is_qualified(host));
@@ -150,9 +150,9 @@ impl HostNames {
         let first_own = self.covering(name).filter(|own| own.project == project).map(|own| own.id).min();
         let matched = name.strip_prefix("*.").and_then(|domain| self.by_parent.get(domain));
         let mut overlapping = self.covering(name).chain(matched.into_iter().flatten());
-        let is_rival =
+        let has_priority =
             |other: &NameUse| other.project != project && first_own.is_none_or(|own| other.id < own);
-        overlapping.any(is_rival).then_some(Conflict::Used)
+        overlapping.any(has_priority).then_some(Conflict::Used)
     }
 
     /// Whether [`Self::may_serve`] can be false for a project.

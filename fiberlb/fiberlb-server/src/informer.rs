@@ -2,12 +2,12 @@
 
 use crate::{desired_state::DesiredState, plan::Plan};
 
-/// Follows the records for the data plane.
+/// Watches the records and publishes plans to the data plane.
 pub(crate) type Informer = photon_records::Informer<DesiredState, Plan>;
 
 impl photon_records::Plan<DesiredState> for Plan {
-    fn next(&self, wanted: &DesiredState) -> Self {
-        let plan = Self::next(self, wanted);
+    fn next(&self, desired: &DesiredState) -> Self {
+        let plan = Self::next(self, desired);
         tracing::debug!(version = plan.version.0, listeners = plan.listeners.len(), "there is a new plan");
         plan
     }

@@ -1,10 +1,11 @@
-//! Packets that the kernel balances before they reach our sockets, by the program of `fiberlb-xdp`.
+//! The kernel data path: the `fiberlb-xdp` program balances packets before they reach the proxy's sockets.
 //!
-//! This path is beside the ordinary one and never in its place: the same listeners have their sockets as well, and get whatever the program
-//! does not do. So nothing here can fail a client, and what goes wrong is told of as a remark on the listener. `service` says which listeners
-//! can have it; `reconciler` writes down for the program what the plan and the checks of members say; `ways` knows how members are reached.
+//! It supplements the userspace path and never replaces it. The same listeners keep their sockets, which
+//! receive every packet that the program does not handle. An error here therefore cannot fail a client, and
+//! is reported in the listener's status. `service` selects the eligible listeners, `reconciler` writes the
+//! plan and member health to the program's tables, and `next_hops` resolves routes to members.
 //!
-//! The program goes on when the process ends. Only one process at a time writes its tables.
+//! The program keeps running after the process exits. Only one process at a time writes its tables.
 
 mod next_hops;
 mod reconciler;
@@ -23,51 +24,54 @@ use tokio::{
 use self::{reconciler::KernelReconciler, verdicts::Verdicts};
 use crate::{plan::Plan, reports::Reports, workers::Scoreboard};
 
-/// Between two looks at how members are. So long a new client may still get one that is down.
-const TICK: Duration = Duration::from_millis(200);
-/// Where the kernel keeps programs and tables that outlive processes.
-const PINS: &str = "/sys/fs/bpf/fiberlb";
+/// How often member health is copied to the kernel. For this long, a new client may still be sent to a member
+/// that is down.
+const SYNC_INTERVAL: Duration = Duration::from_millis(200);
+/// The bpffs directory where programs and maps are pinned, so that they outlive the process.
+const PIN_DIR: &str = "/sys/fs/bpf/fiberlb";
 
-/// Has the kernel balance the packets of the plans' listeners that want it. `machine` is the name of this machine.
+/// Starts the task that keeps the kernel data path in sync with `plans`. `node` is this node's name.
 pub(crate) fn start(
-    machine: &str,
+    node: &str,
     mut plans: watch::Receiver<Arc<Plan>>,
     reports: &Reports,
-    board: &Scoreboard,
+    scoreboard: &Scoreboard,
     context: &Context,
 ) {
     let verdicts = Verdicts::default();
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(verdicts.clone())));
-    // The kernel takes no dots in these names.
-    let folder = PathBuf::from(PINS).join(machine.replace('.', "_"));
-    let reconciler = KernelReconciler::new(folder, reports.clone(), board.clone(), verdicts);
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
+    // bpffs does not allow dots in names.
+    let pin_dir = PathBuf::from(PIN_DIR).join(node.replace('.', "_"));
+    let reconciler = KernelReconciler::new(pin_dir, reports.clone(), scoreboard.clone(), verdicts);
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
     context.tasks.spawn("packets", async move {
         let Some(_turn) = draining.run_until_cancelled(takeover.turn()).await else { return Ok(()) };
-        let (mut reconciler, mut ticks) = (reconciler, interval(TICK));
+        let mut reconciler = reconciler;
+        let mut ticks = interval(SYNC_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
             let plan = Arc::clone(&plans.borrow_and_update());
-            // Tables of Maglev take some milliseconds each.
+            // Building a Maglev table takes a few milliseconds, so run the step on a blocking thread.
             let step = move || {
-                let is_needed = reconciler.step(&plan);
-                (reconciler, is_needed)
+                let needs_ticks = reconciler.step(&plan);
+                (reconciler, needs_ticks)
             };
-            let is_needed;
-            (reconciler, is_needed) = spawn_blocking(step).await?;
-            let woken = async {
+            let needs_ticks;
+            (reconciler, needs_ticks) = spawn_blocking(step).await?;
+            let wakeup = async {
                 tokio::select! {
-                    // Without any more plans, the process is ending.
+                    // A closed channel means that the process is shutting down.
                     changed = plans.changed() => if changed.is_err() { pending().await },
-                    _ = ticks.tick(), if is_needed => {}
+                    _ = ticks.tick(), if needs_ticks => {}
                 }
             };
-            if draining.run_until_cancelled(woken).await.is_none() {
+            if draining.run_until_cancelled(wakeup).await.is_none() {
                 break;
             }
         }
-        if !takeover.is_followed() {
-            spawn_blocking(move || reconciler.end()).await?;
+        if !takeover.is_superseded() {
+            spawn_blocking(move || reconciler.shut_down()).await?;
         }
         Ok::<(), JoinError>(())
     });

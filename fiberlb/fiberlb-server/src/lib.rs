@@ -1,28 +1,42 @@
-//! FiberLB: a load balancer that never drops a connection to be told something new.
+//! FiberLB: a load balancer that is reconfigured without dropping connections.
 //!
-//! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit: `api` (gRPC shells) →
-//! `spec` (what is accepted, pure) → `editor` (reads, decides, commits, and decides again when somebody was first). The **data half** turns
-//! records into traffic: `feed` (lists, then watches) → `wanted` (the records) → `plan` (what is served, pure) → `workers` (threads and
-//! their sockets) → `proxy` (requests, connections and datagrams). What HTTPS needs is read and sealed in `certificates`, and served by `tls`.
-//! Certificates that a CA gives by itself are fetched and renewed by `acme`.
-//! Which way requests go, and who may send them, is decided in `handling`; to which member clients come back, in `persistence`. Whether
-//! members are well, `checks` finds out; which machine has an address, `addresses`. What a machine makes of it, `workers` and `checks` tell
-//! `reports`, which writes it down, and `status` explains it to people. Where the records are, and what is in them, is in `metadata`.
-//! What has passed on all machines is added up in `stats`. `host_names` decides which project owns a host name.
+//! The control plane and the data plane communicate only through the metadata store.
 //!
-//! To change what can be asked for, start in `spec` and `metadata::records`; what is served, in `plan`. Octavia's REST API is in
-//! `api::octavia` and calls the same `editor`, so no rule stands twice.
+//! The **control plane** turns an API call into one commit: `api` (gRPC handlers) → `spec` (validation, pure)
+//! → `editor` (reads, decides, commits, and retries on conflict).
+//!
+//! The **data plane** serves traffic according to the records: `informer` (list and watch) → `desired_state`
+//! (the records) → `plan` (what to serve, pure) → `workers` (threads and their sockets) → `proxy` (requests,
+//! connections and datagrams).
+//!
+//! Other modules:
+//! - `certificates` parses certificates and seals their keys, `tls` serves them, and `acme` orders and renews
+//!   them.
+//! - `handling` routes requests and controls access. `persistence` implements session persistence.
+//! - `checks` runs health checks. `addresses` decides which node holds each virtual IP address.
+//! - `reports` stores each node's state, as reported by `workers` and `checks`. `status` presents it to
+//!   users.
+//! - `metadata` defines the keys and records.
+//! - `stats` aggregates the traffic counters of all nodes.
+//! - `host_names` decides which project owns a host name.
+//!
+//! To change what users can configure, start in `spec` and `metadata::records`. To change what is served,
+//! start in `plan`. Octavia's REST API is in `api::octavia` and calls the same `editor`, so no rule is
+//! implemented twice.
 //!
 //! # Invariants
-//! - A change is one commit, and takes effect whole or not at all. Only what is too large to be deleted at once goes in steps, first where
-//!   it listens.
-//! - Nothing in use is deleted, nothing is created in what is going, and no port, name or member is given out twice, whichever process is
-//!   asked.
-//! - No request of a user waits for the database. Without it, load is balanced by the last plan, after a restart too.
-//! - A change replaces what it changes: members keep their health and load, and listeners their sockets.
+//! - A change is one atomic commit. Only a resource that is too large to delete at once is removed in steps,
+//!   listeners first.
+//! - A resource in use cannot be deleted, nothing can be created in a resource that is being deleted, and no
+//!   port, name or member is allocated twice, regardless of which process handles the call.
+//! - Client traffic never waits for the metadata store. While the store is unavailable, the last plan stays
+//!   in effect, even across a restart.
+//! - A change only replaces the parts that it affects: members keep their health and load, and listeners keep
+//!   their sockets.
 //!
-//! # What it refuses
-//! Members of projects do not get at what the machines keep for themselves: neither their loopback addresses nor their ports.
+//! # Isolation
+//! A project's members cannot point at the nodes' own services: neither at loopback addresses nor at the
+//! nodes' reserved ports.
 
 mod access_log;
 mod acme;

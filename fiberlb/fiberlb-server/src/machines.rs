@@ -12,38 +12,41 @@ use photon_registry::Verdicts;
 use uuid::Uuid;
 
 use crate::{
-    metadata::{ServiceStore, keys, records::MachineRecord},
+    metadata::{ServiceStore, keys, records::NodeRecord},
     stats,
     workers::Sums,
 };
 
-/// The machines that balance load. Clones share the copies.
+/// The cached state of the load balancer nodes. Clones share the caches.
 #[derive(Debug, Clone)]
-pub(crate) struct Machines {
-    machines: photon_records::Machines<MachineRecord>,
-    /// What they have counted.
+pub(crate) struct NodeCache {
+    nodes: photon_records::Machines<NodeRecord>,
+    /// The nodes' traffic statistics records.
     stats: Arc<Cache>,
 }
 
-/// They are the machines of every service, and have counted something besides.
-impl Deref for Machines {
-    type Target = photon_records::Machines<MachineRecord>;
+/// Exposes the node status cache that all services use, which this type extends with statistics.
+impl Deref for NodeCache {
+    type Target = photon_records::Machines<NodeRecord>;
 
     fn deref(&self) -> &Self::Target {
-        &self.machines
+        &self.nodes
     }
 }
 
-impl Machines {
-    pub(crate) fn follow(store: &ServiceStore, verdicts: Verdicts) -> Self {
+impl NodeCache {
+    pub(crate) fn start(store: &ServiceStore, verdicts: Verdicts) -> Self {
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
-        let machines = photon_records::Machines::follow(store, keys::MACHINES, is_dead);
+        let nodes = photon_records::Machines::follow(store, keys::NODES, is_dead);
         let stats = Arc::new(Cache::start(Arc::new(store.clone()), keys::STATS, CacheLimits::default()));
-        Self { machines, stats }
+        Self { nodes, stats }
     }
 
-    /// What has passed at these listeners, on all machines since they are there. The last seconds are missing.
-    pub(crate) async fn sums(&self, listeners: &BTreeSet<Uuid>) -> Result<BTreeMap<Uuid, Sums>, StoreError> {
+    /// Returns the cumulative traffic of each listener, summed over all nodes. It lags by a few seconds.
+    pub(crate) async fn traffic_totals(
+        &self,
+        listeners: &BTreeSet<Uuid>,
+    ) -> Result<BTreeMap<Uuid, Sums>, StoreError> {
         until_known(&self.stats).await?;
         Ok(stats::sums(&self.stats.snapshot(), &self.living().await?, listeners))
     }

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Serves the many small allocations of each request; see also flaredb-server's.
+/// mimalloc handles the many small allocations of each request. See also the allocator in flaredb-server.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,7 +1,8 @@
 //! A bounded table of per-client state that keeps the most recently seen addresses.
 //!
-//! There are two generations. When the young one is full it becomes the old one, and the old one is forgotten. Whoever comes back in time is
-//! young again. So nobody has to be looked for who could go, and a flood of addresses costs no more memory than there is for it.
+//! It has two generations. When the young one is full, it replaces the old one, which is dropped. Accessing
+//! an old entry moves it back to the young generation. Eviction therefore needs no search, and a flood of
+//! addresses cannot exceed the memory bound.
 
 use std::{
     array,
@@ -12,33 +13,33 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// Parts of a memory, of which none waits for another.
-const PARTS: usize = 32;
+/// The number of independently locked shards.
+const SHARDS: usize = 32;
 
 #[derive(Debug)]
 struct Generations<K, V> {
     young: HashMap<K, V>,
     old: HashMap<K, V>,
-    /// How many the young one has at most.
-    room: usize,
+    /// The most entries in the young generation.
+    capacity: usize,
 }
 
-/// What all workers remember together.
+/// Per-client state, shared by all workers.
 #[derive(Debug)]
-pub(crate) struct Memory<V>([Mutex<Generations<IpAddr, V>>; PARTS]);
+pub(crate) struct ClientTable<V>([Mutex<Generations<IpAddr, V>>; SHARDS]);
 
 impl<K: Eq + Hash, V: Copy> Generations<K, V> {
-    fn new(room: usize) -> Self {
-        Self { young: HashMap::new(), old: HashMap::new(), room }
+    fn new(capacity: usize) -> Self {
+        Self { young: HashMap::new(), old: HashMap::new(), capacity }
     }
 
-    /// Changes what is remembered of somebody; of a stranger, that is `first`.
-    fn change<T>(&mut self, key: K, first: V, change: impl FnOnce(&mut V) -> T) -> T {
-        if let Some(known) = self.young.get_mut(&key) {
-            return change(known);
+    /// Updates the value for `key`, starting from `default` if the key is absent.
+    fn update<T>(&mut self, key: K, default: V, change: impl FnOnce(&mut V) -> T) -> T {
+        if let Some(existing) = self.young.get_mut(&key) {
+            return change(existing);
         }
-        let mut value = self.old.remove(&key).unwrap_or(first);
-        if self.young.len() >= self.room {
+        let mut value = self.old.remove(&key).unwrap_or(default);
+        if self.young.len() >= self.capacity {
             self.old = mem::take(&mut self.young);
         }
         let outcome = change(&mut value);
@@ -47,17 +48,18 @@ impl<K: Eq + Hash, V: Copy> Generations<K, V> {
     }
 }
 
-impl<V: Copy> Memory<V> {
-    /// A memory for so many addresses. About half as many, the last ones, are sure to be in it.
-    pub(crate) fn new(addresses: usize) -> Self {
-        Self(array::from_fn(|_| Mutex::new(Generations::new(addresses / PARTS / 2))))
+impl<V: Copy> ClientTable<V> {
+    /// Creates a table for up to `capacity` addresses. About the most recent half are guaranteed to be
+    /// retained.
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self(array::from_fn(|_| Mutex::new(Generations::new(capacity / SHARDS / 2))))
     }
 
-    /// Changes what is remembered of an address; of a stranger's, that is `first`.
-    pub(crate) fn change<T>(&self, address: IpAddr, first: V, change: impl FnOnce(&mut V) -> T) -> T {
+    /// Updates the value for `address`, starting from `default` if the address is absent.
+    pub(crate) fn update<T>(&self, address: IpAddr, default: V, change: impl FnOnce(&mut V) -> T) -> T {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(address);
-        let part = usize::try_from(hash % PARTS as u64).unwrap_or(0);
-        self.0[part].lock().unwrap_or_else(PoisonError::into_inner).change(address, first, change)
+        let shard = usize::try_from(hash % SHARDS as u64).unwrap_or(0);
+        self.0[shard].lock().unwrap_or_else(PoisonError::into_inner).update(address, default, change)
     }
 }
 
@@ -70,34 +72,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn last_ones_are_remembered_and_memory_has_an_end() {
+    fn recent_keys_are_retained_and_size_is_bounded() {
         for seed in 0..50 {
             let mut random = StdRng::seed_from_u64(seed);
-            let room = random.random_range(1..20);
-            let mut memory = Generations::new(room);
-            // The last ones that were heard of, with what is to be remembered of them.
-            let mut last: VecDeque<(u32, u32)> = VecDeque::new();
+            let capacity = random.random_range(1..20);
+            let mut table = Generations::new(capacity);
+            // The model: the most recently used keys, with their expected values.
+            let mut recent: VecDeque<(u32, u32)> = VecDeque::new();
             for number in 1..2_000 {
                 let key = random.random_range(0..60);
-                let known = memory.change(key, 0, |value| mem::replace(value, number));
-                if let Some(index) = last.iter().position(|(other, _)| *other == key) {
-                    assert_eq!(last.remove(index).map(|(_, value)| value), Some(known), "seed {seed}");
+                let existing = table.update(key, 0, |value| mem::replace(value, number));
+                if let Some(index) = recent.iter().position(|(other, _)| *other == key) {
+                    assert_eq!(recent.remove(index).map(|(_, value)| value), Some(existing), "seed {seed}");
                 }
-                last.push_back((key, number));
-                if last.len() > room {
-                    last.pop_front();
+                recent.push_back((key, number));
+                if recent.len() > capacity {
+                    recent.pop_front();
                 }
-                assert!(memory.young.len() <= room && memory.old.len() <= room, "seed {seed}");
+                assert!(table.young.len() <= capacity && table.old.len() <= capacity, "seed {seed}");
             }
         }
     }
 
     #[test]
-    fn workers_remember_together() {
-        let memory = Memory::new(1_000);
-        for last in 0..200 {
-            memory.change([10, 0, 0, last].into(), 0, |count| *count += u32::from(last));
+    fn sharded_table_keeps_values_per_address() {
+        let table = ClientTable::new(1_000);
+        for last_octet in 0..200 {
+            table.update([10, 0, 0, last_octet].into(), 0, |count| *count += u32::from(last_octet));
         }
-        assert_eq!(memory.change([10, 0, 0, 7].into(), 0, |count| *count), 7);
+        assert_eq!(table.update([10, 0, 0, 7].into(), 0, |count| *count), 7);
     }
 }

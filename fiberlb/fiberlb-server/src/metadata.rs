@@ -1,6 +1,6 @@
-//! FiberLB's part of the metadata store: its namespace, its keys and records.
+//! FiberLB's part of the metadata store: its namespace, keys and records.
 //!
-//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! The rest of the crate reads and writes through [`ServiceStore`], regardless of the backend.
 
 pub(crate) mod acme;
 pub(crate) mod addresses;
@@ -16,8 +16,8 @@ pub(crate) mod tls;
 
 use metadata_store::{LazyStore, Namespace};
 
-/// The namespace, by the table that all services share.
+/// FiberLB's entry in the namespace table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "fiberlb", prefix: keys::PREFIX };
 
-/// FiberLB's metadata store, whatever the backend, and before there is one.
+/// A backend-independent handle to FiberLB's metadata store. It can be created before the backend is open.
 pub(crate) type ServiceStore = LazyStore;

@@ -1,5 +1,5 @@
-//! Reports this node's bound ports to PrismNET, which opens them to guests, and the subnets that members use,
-//! which it then keeps.
+//! Reports this node's bound ports to PrismNET, which opens them to guests. Also reports the subnets that
+//! members use, so that PrismNET keeps them.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -15,11 +15,11 @@ use tonic::Code;
 use crate::{
     cloud::Cloud,
     plan::Plan,
-    reports::{Reports, Seen},
+    reports::{NodeStatus, Reports},
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Repairs PrismNET's record after a restore.
+/// How often an unchanged report is resent, to repair PrismNET's record after a restore.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 const TCP: u32 = 6;
 const UDP: u32 = 17;
@@ -67,7 +67,7 @@ pub(crate) fn start(
     });
 }
 
-fn report(node: &str, plan: &Plan, status: &Seen) -> ReportBalancersRequest {
+fn report(node: &str, plan: &Plan, status: &NodeStatus) -> ReportBalancersRequest {
     let listener = |address: &SocketAddr, protocol| BoundListener {
         address: if address.ip().is_unspecified() { String::new() } else { address.ip().to_string() },
         protocol,

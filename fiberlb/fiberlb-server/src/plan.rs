@@ -1,8 +1,9 @@
 //! A node's desired state: the interface between the records and the data plane.
 //!
-//! A [`Plan`] is made of the records by a pure function, and does not change any more. What is the same as in the plan before is the same
-//! object, so that a change costs as much as it changes, and the data plane finds out what is new by comparing pointers. Members are the
-//! same objects for as long as their addresses stay: their health and their load go on through all plans.
+//! A [`Plan`] is immutable, and built from the records by a pure function. Unchanged objects are shared with
+//! the previous plan, so the cost of a change is proportional to its size, and the data plane detects changes
+//! by comparing pointers. A member object is reused while its address stays the same, which preserves its
+//! health and load across plans.
 
 mod outdated;
 mod router;
@@ -16,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_balance::{Algorithm, Member, Monitor, Rules, Seat};
+use fiberlb_balance::{Algorithm, Member, MemberSlot, Monitor, Rules};
 use metadata_store::Version;
 use uuid::Uuid;
 
@@ -36,7 +37,7 @@ use crate::{
     handling::Handling,
     host_names::HostNames,
     metadata::{
-        addresses::Floating,
+        addresses::FloatingAddress,
         handling::PersistenceRecord,
         records::{
             self, BalancerRecord, CheckRecord, KernelPath, ListenerProtocol, ListenerRecord, MonitorRecord,
@@ -49,128 +50,131 @@ use crate::{
     tls::{Certificates, MemberTls, PoolTls, Tls},
 };
 
-/// All that a machine serves.
+/// Everything that a node serves.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// Of the last change that is in it; 0: nothing is known yet.
+    /// The version of the last change included. 0 if no records are loaded yet.
     pub(crate) version: Version,
-    /// The default listener of each TCP port, or a [placeholder](Listener::is_placeholder). `[::]` means all addresses, those of IPv4 as well.
+    /// The default listener of each TCP port, or a [placeholder](Listener::is_placeholder). `[::]` means all
+    /// IPv4 and IPv6 addresses.
     pub(crate) listeners: BTreeMap<SocketAddr, Arc<Listener>>,
-    /// The same for those of UDP.
-    pub(crate) datagrams: BTreeMap<SocketAddr, Arc<Listener>>,
+    /// The listener of each UDP port.
+    pub(crate) udp_listeners: BTreeMap<SocketAddr, Arc<Listener>>,
     /// The listeners with host names.
     pub(crate) sites: BTreeMap<(SocketAddr, Uuid), Arc<Listener>>,
-    /// For the ports whose default listener does not get all traffic.
+    /// Host name routers, for the ports whose default listener does not get all traffic.
     pub(crate) routers: BTreeMap<SocketAddr, Arc<HostRouter>>,
     pub(crate) host_names: Arc<HostNames>,
-    /// Whose members are checked, also if no listener uses them yet.
+    /// The pools to health-check, including those that no listener uses yet.
     pub(crate) pools: BTreeMap<Uuid, Arc<Pool>>,
-    /// For listeners of metrics, and for who counts what passes.
-    pub(crate) exposed: Exports,
-    /// Those that listeners show.
+    /// The state for Prometheus listeners and traffic statistics.
+    pub(crate) exports: Exports,
+    /// The certificates that listeners serve.
     pub(crate) certificates: Certificates,
-    /// Opens their private keys.
+    /// Unseals the certificates' private keys.
     pub(crate) vault: Arc<Vault>,
-    /// Those that one machine at a time has, and that all are ready to serve.
-    pub(crate) addresses: BTreeMap<IpAddr, Floating>,
-    /// Listeners of which this program cannot read all, as a newer one has written it. Some of them are in none of the lists above.
+    /// The floating addresses. Every node is ready to serve them, whether or not it holds them.
+    pub(crate) addresses: BTreeMap<IpAddr, FloatingAddress>,
+    /// Listeners that depend on records that only a newer release can read. Some of them are in none of the
+    /// maps above.
     pub(crate) outdated: BTreeMap<Uuid, ListenerError>,
     pub(crate) tenants: Tenants,
-    /// What it was made of.
+    /// The records from which the plan was built.
     pub(crate) source: DesiredState,
 }
 
-/// Where clients connect, and what becomes of their requests.
+/// A listener's runtime configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Listener {
     pub(crate) id: Uuid,
     pub(crate) tenant: Arc<Tenant>,
-    /// Most connections at the same time; 0: any number.
+    /// The limit on concurrent connections. 0 means unlimited.
     pub(crate) connections_max: u32,
-    /// A client that sends or takes nothing for so long is cut off.
+    /// A client that neither sends nor receives data for this long is disconnected.
     pub(crate) client_data_timeout: Duration,
     pub(crate) member_connect_timeout: Duration,
-    /// A member that sends or takes nothing for so long is given up.
+    /// A member that neither sends nor receives data for this long is abandoned.
     pub(crate) member_data_timeout: Duration,
-    /// Who answers; `None`: nobody, so that it is 503.
+    /// The default pool. Without one, requests get 503.
     pub(crate) pool: Option<Arc<Pool>>,
-    /// How clients are spoken to; `None`: in the clear.
+    /// The TLS configuration for clients, or `None` for plaintext.
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) handling: Handling,
-    /// Whatever clients send passes as it is.
+    /// True if bytes are forwarded without being parsed.
     pub(crate) is_tcp: bool,
-    /// Whoever connects from there is a proxy, and begins with who its client is.
+    /// Connections from these networks come from proxies, and start with a PROXY protocol header.
     pub(crate) proxies: Vec<Cidr>,
-    /// How its packets are balanced before they reach its sockets, where that is possible.
+    /// How the kernel balances the listener's packets before they reach its sockets, where possible.
     pub(crate) kernel_path: Option<KernelPath>,
 }
 
-/// Members that share requests.
+/// A pool's runtime configuration and members.
 #[derive(Debug)]
 pub(crate) struct Pool {
     pub(crate) id: Uuid,
-    /// How members are checked; `None`: they are not.
+    /// The health check, if enabled.
     pub(crate) check: Option<Check>,
     pub(crate) members: Arc<fiberlb_balance::Pool<Target>>,
-    /// How clients come back to their members; `None`: they do not.
+    /// Session persistence, if enabled.
     pub(crate) persistence: Option<Persistence>,
-    /// How members are spoken to; `None`: in the clear.
+    /// The TLS configuration for members, or `None` for plaintext.
     tls: Option<Arc<PoolTls>>,
-    /// Members that only newer programs can read. They may be in the pool as they were before.
+    /// Members whose records only a newer release can read. Their previous revisions may still be in the
+    /// pool.
     outdated: Vec<Arc<Member<Target>>>,
-    /// What it was made of.
+    /// The records from which the pool was built.
     source: Arc<DesiredPool>,
     /// The members that the project may no longer reach, with the reasons.
     blocked: BTreeMap<u128, String>,
     pub(crate) tenant: Arc<Tenant>,
 }
 
-/// Where a member is.
+/// The address of a member and the settings for connecting to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
     pub(crate) address: SocketAddr,
-    pub(crate) checked_at: SocketAddr,
+    pub(crate) check_address: SocketAddr,
     /// The interface of its network, if it is in a subnet.
     pub(crate) interface: Option<std::num::NonZeroU32>,
-    /// How it is spoken to; otherwise by HTTP/1.1.
+    /// True for HTTP/2, false for HTTP/1.1.
     pub(crate) is_http2: bool,
-    /// How it is told who the client is, before anything else.
+    /// The version of the PROXY protocol header that starts each connection, if any.
     pub(crate) proxy: Option<ProxyVersion>,
-    /// How it is spoken to over TLS; `None`: in the clear.
+    /// The TLS configuration, or `None` for plaintext.
     pub(crate) tls: Option<Arc<MemberTls>>,
 }
 
-/// One check of a member.
+/// The settings of a health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Check {
     /// A check that takes longer has failed.
     pub(crate) timeout: Duration,
-    pub(crate) over: Over,
-    /// What is asked for by HTTP; `None`: it is enough to be there.
+    pub(crate) transport: CheckTransport,
+    /// The HTTP request to send, or `None` for checks that do not use one.
     pub(crate) request: Option<CheckRequest>,
 }
 
-/// What a check goes over.
+/// The transport of a health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Over {
+pub(crate) enum CheckTransport {
     Tcp,
     Tls,
     Udp,
     Grpc,
 }
 
-/// A request whose answer tells how a member is. Its parts may stand in a request as they are.
+/// The request of an HTTP health check. Its fields are validated, so they need no escaping.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CheckRequest {
     pub(crate) method: String,
     pub(crate) path: String,
-    /// `None`: the address that is checked.
+    /// The Host header. `None` means the address being checked.
     pub(crate) host: Option<String>,
-    /// What a member that is well answers.
+    /// The statuses that a healthy member returns.
     pub(crate) codes: Codes,
 }
 
-/// Two pools are equal if they are one.
+/// Compares by pointer identity.
 impl PartialEq for Pool {
     fn eq(&self, other: &Self) -> bool {
         ptr::eq(self, other)
@@ -185,125 +189,128 @@ impl Pool {
         self.source.record.as_ref().is_some_and(|record| record.close_on_down)
     }
 
-    /// Whether the member at this address must stay off the nodes and other projects.
+    /// True if the member at this address may not target a node or another project.
     pub(crate) fn is_restricted(&self, address: SocketAddr) -> bool {
         self.source.members.get(&address).is_some_and(|member| member.is_restricted && member.guest.is_none())
     }
 
-    /// If not, its members get no requests.
+    /// The members of a disabled pool get no requests.
     pub(crate) fn is_enabled(&self) -> bool {
         self.source.record.as_ref().is_some_and(|record| record.is_enabled)
     }
 }
 
 impl Listener {
-    /// Whether it stands in for the missing default listener of a shared port. It belongs to no project and serves no name.
+    /// Whether it stands in for the missing default listener of a shared port. It belongs to no project and
+    /// serves no name.
     pub(crate) fn is_placeholder(&self) -> bool {
         self.id.is_nil()
     }
 
-    /// Whoever connects from there speaks for somebody else.
+    /// True if connections from `address` come from a proxy that uses the PROXY protocol.
     pub(crate) fn is_proxy(&self, address: IpAddr) -> bool {
         self.proxies.iter().any(|cidr| cidr.contains(address))
     }
 
-    /// The same for requests that a policy gives to another pool.
-    pub(crate) fn answered_by(&self, pool: &Arc<Pool>) -> Self {
+    /// Returns a copy for requests that a policy routes to `pool`.
+    pub(crate) fn with_pool(&self, pool: &Arc<Pool>) -> Self {
         Self { pool: Some(Arc::clone(pool)), handling: self.handling.without_policies(), ..self.clone() }
     }
 }
 
 impl Plan {
-    /// A plan without anything, after which private keys are opened by this vault, and listeners of metrics are answered.
-    pub(crate) fn opening_by(vault: Arc<Vault>) -> Self {
-        Self { vault, exposed: Exports::open(), ..Self::default() }
+    /// Returns an empty initial plan. Its successors unseal private keys with `vault` and serve Prometheus
+    /// listeners.
+    pub(crate) fn initial(vault: Arc<Vault>) -> Self {
+        Self { vault, exports: Exports::open(), ..Self::default() }
     }
 
-    /// The plan after this one.
-    pub(crate) fn next(&self, wanted: &DesiredState) -> Self {
-        let is_on =
-            |balancer: Uuid| wanted.balancers.get(&balancer).is_some_and(|balancer| balancer.is_enabled);
-        let certificates = self.certificates.next(wanted, &self.vault);
-        let tenants = tenants::next(&self.tenants, wanted);
-        let tenant = |balancer: Uuid| tenants.get(wanted.project_of(balancer)).cloned().unwrap_or_default();
-        let pool = |(id, source): (&Uuid, &Arc<DesiredPool>)| {
-            let record = source.record.as_ref().filter(|record| is_on(record.balancer))?;
-            let outdated = outdated::members(*id, &wanted.unread);
-            Some((*id, self.pool((*id, source), (record, tenant(record.balancer)), outdated, &certificates)))
+    /// Builds the plan for `desired`, reusing the unchanged parts of this one.
+    pub(crate) fn next(&self, desired: &DesiredState) -> Self {
+        let is_enabled =
+            |balancer: Uuid| desired.balancers.get(&balancer).is_some_and(|balancer| balancer.is_enabled);
+        let certificates = self.certificates.next(desired, &self.vault);
+        let tenants = tenants::next(&self.tenants, desired);
+        let tenant = |balancer: Uuid| tenants.get(desired.project_of(balancer)).cloned().unwrap_or_default();
+        let build_pool = |(id, source): (&Uuid, &Arc<DesiredPool>)| {
+            let record = source.record.as_ref().filter(|record| is_enabled(record.balancer))?;
+            let outdated = outdated::members(*id, &desired.unreadable);
+            let next_pool =
+                self.next_pool((*id, source), (record, tenant(record.balancer)), outdated, &certificates);
+            Some((*id, next_pool))
         };
-        let pools: BTreeMap<_, _> = wanted.pools.iter().filter_map(pool).collect();
-        let exposed = self.exposed.next(wanted);
-        let own = exposed.pools();
-        let pools: BTreeMap<_, _> = pools.into_iter().chain(own.iter().filter_map(pool)).collect();
-        let served = |(id, record): (&Uuid, &ListenerRecord)| {
-            let balancer = wanted.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
+        let pools: BTreeMap<_, _> = desired.pools.iter().filter_map(build_pool).collect();
+        let exports = self.exports.next(desired);
+        let metrics_pools = exports.pools();
+        let pools: BTreeMap<_, _> =
+            pools.into_iter().chain(metrics_pools.iter().filter_map(build_pool)).collect();
+        let build_listener = |(id, record): (&Uuid, &ListenerRecord)| {
+            let balancer = desired.balancers.get(&record.balancer).filter(|balancer| balancer.is_enabled)?;
             let address = balancer.address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
             let address = SocketAddr::new(address, record.port);
             record.is_enabled.then(|| {
-                let before =
-                    self.sites.get(&(address, *id)).or_else(|| self.of(record.protocol).get(&address));
-                let known = before.filter(|before| before.id == *id);
-                let known_tls = known.and_then(|known| known.tls.as_ref());
+                let previous = self
+                    .sites
+                    .get(&(address, *id))
+                    .or_else(|| self.listeners_for(record.protocol).get(&address));
+                let existing = previous.filter(|previous| previous.id == *id);
+                let previous_tls = existing.and_then(|existing| existing.tls.as_ref());
                 let tls = record
                     .certificates
                     .as_ref()
-                    .map(|shown| Tls::next(known_tls, *id, shown, &certificates, &self.vault));
-                let handling = Handling::next(known.map(|known| &known.handling), &record.handling, &pools);
-                (
-                    address,
-                    same(
-                        before,
-                        Listener {
-                            tls,
-                            handling,
-                            tenant: tenant(record.balancer),
-                            ..listener(*id, record, &pools)
-                        },
-                    ),
-                )
+                    .map(|tls_record| Tls::next(previous_tls, *id, tls_record, &certificates, &self.vault));
+                let handling = Handling::from_record(
+                    existing.map(|existing| &existing.handling),
+                    &record.handling,
+                    &pools,
+                );
+                let base = listener_from_record(*id, record, &pools);
+                let next_listener = Listener { tls, handling, tenant: tenant(record.balancer), ..base };
+                (address, reuse_if_unchanged(previous, next_listener))
             })
         };
-        let (datagrams, listeners): (Vec<_>, Vec<_>) =
-            wanted.listeners.iter().partition(|(_, record)| record.protocol == ListenerProtocol::Udp);
+        let (udp_listeners, listeners): (Vec<_>, Vec<_>) =
+            desired.listeners.iter().partition(|(_, record)| record.protocol == ListenerProtocol::Udp);
         let (listeners, sites): (Vec<_>, Vec<_>) =
             listeners.into_iter().partition(|(_, record)| record.handling.host_names.is_empty());
-        let sites = sites.into_iter().filter_map(served);
+        let sites = sites.into_iter().filter_map(build_listener);
         let floating = |balancer: &BalancerRecord| {
             let address = balancer.address.filter(|_address| balancer.is_enabled)?;
-            Some((address, wanted.address_pools.floating(address)?))
+            Some((address, desired.address_pools.floating(address)?))
         };
         let mut plan = Self {
-            version: wanted.version,
+            version: desired.version,
             sites: sites.map(|(address, listener)| ((address, listener.id), listener)).collect(),
             routers: BTreeMap::new(),
-            host_names: Arc::new(HostNames::collect(wanted, &|id| certificates.subject_names(id))),
-            listeners: listeners.into_iter().filter_map(served).collect(),
-            datagrams: datagrams.into_iter().filter_map(served).collect(),
-            addresses: wanted.balancers.values().filter_map(floating).collect(),
-            outdated: outdated::listeners(wanted),
+            host_names: Arc::new(HostNames::collect(desired, &|id| certificates.subject_names(id))),
+            listeners: listeners.into_iter().filter_map(build_listener).collect(),
+            udp_listeners: udp_listeners.into_iter().filter_map(build_listener).collect(),
+            addresses: desired.balancers.values().filter_map(floating).collect(),
+            outdated: outdated::listeners(desired),
             pools,
             certificates,
             vault: Arc::clone(&self.vault),
-            exposed,
+            exports,
             tenants,
-            source: wanted.clone(),
+            source: desired.clone(),
         };
         plan.add_routers();
         plan
     }
 
-    /// Listeners by where they listen, those of the same transport as this protocol.
-    fn of(&self, protocol: ListenerProtocol) -> &BTreeMap<SocketAddr, Arc<Listener>> {
-        if protocol == ListenerProtocol::Udp { &self.datagrams } else { &self.listeners }
+    /// Returns the listeners that use the same transport as `protocol`, by address.
+    fn listeners_for(&self, protocol: ListenerProtocol) -> &BTreeMap<SocketAddr, Arc<Listener>> {
+        if protocol == ListenerProtocol::Udp { &self.udp_listeners } else { &self.listeners }
     }
 
-    /// The ids of all listeners, also of those of which there is only something to say. Some come twice.
-    pub(crate) fn served(&self) -> impl Iterator<Item = Uuid> {
+    /// Returns the ids of all listeners, including those that only have an error to report. May contain
+    /// duplicates.
+    pub(crate) fn listener_ids(&self) -> impl Iterator<Item = Uuid> {
         self.all_listeners().map(|listener| listener.id).chain(self.outdated.keys().copied())
     }
 
     fn all_listeners(&self) -> impl Iterator<Item = &Arc<Listener>> {
-        let listeners = self.listeners.values().chain(self.sites.values()).chain(self.datagrams.values());
+        let listeners = self.listeners.values().chain(self.sites.values()).chain(self.udp_listeners.values());
         listeners.filter(|listener| !listener.is_placeholder())
     }
 
@@ -314,55 +321,61 @@ impl Plan {
         sites.map(|(_, listener)| listener).chain(default)
     }
 
-    /// The pool of before, if it is the same.
-    fn pool(
+    /// Builds a pool, or reuses this plan's pool if nothing has changed.
+    fn next_pool(
         &self,
         (id, source): (Uuid, &Arc<DesiredPool>),
         (record, tenant): (&PoolRecord, Arc<Tenant>),
         outdated: Vec<Arc<Member<Target>>>,
         certificates: &Certificates,
     ) -> Arc<Pool> {
-        let before = self.pools.get(&id);
-        let tls = PoolTls::next(before.and_then(|before| before.tls.as_ref()), record, certificates);
+        let previous = self.pools.get(&id);
+        let tls = PoolTls::next(previous.and_then(|previous| previous.tls.as_ref()), record, certificates);
         let ids =
             |members: &[Arc<Member<Target>>]| members.iter().map(|member| member.id).collect::<Vec<_>>();
-        let is_same = |before: &&Arc<Pool>| {
-            before.source == *source
-                && before.tenant == tenant
-                && before.tls == tls
-                && ids(&before.outdated) == ids(&outdated)
+        let is_same = |previous: &&Arc<Pool>| {
+            previous.source == *source
+                && previous.tenant == tenant
+                && previous.tls == tls
+                && ids(&previous.outdated) == ids(&outdated)
         };
-        if let Some(same) = before.filter(is_same) {
-            return Arc::clone(same);
+        if let Some(unchanged) = previous.filter(is_same) {
+            return Arc::clone(unchanged);
         }
         let mut blocked = BTreeMap::new();
-        let seats = source.members.iter().map(|(address, member)| {
+        let slots = source.members.iter().map(|(address, member)| {
             let target = Target {
                 address: *address,
-                checked_at: member.checked_at(*address),
+                check_address: member.check_address(*address),
                 interface: member.guest.map(|guest| guest.interface),
-                is_http2: record.speaks_http2(),
+                is_http2: record.uses_http2(),
                 proxy: record.proxy,
                 tls: tls.as_ref().map(|tls| Arc::new(MemberTls::new(tls, member, address.ip()))),
             };
             let id = member.id.as_u128();
-            let block = tenant.block(member, &target, record.protocol);
+            let block = tenant.block_reason(member, &target, record.protocol);
             blocked.extend(block.map(|reason| (id, format!("blocked: {reason}"))));
-            let known =
-                before.and_then(|before| before.members.member(id)).filter(|known| known.target == target);
-            Seat {
-                member: known.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
+            let existing = previous
+                .and_then(|previous| previous.members.member(id))
+                .filter(|existing| existing.target == target);
+            MemberSlot {
+                member: existing.cloned().unwrap_or_else(|| Arc::new(Member::new(id, target))),
                 weight: member.weight,
                 is_backup: member.is_backup,
                 is_enabled: member.is_enabled && record.is_enabled && block.is_none(),
             }
         });
-        let members = Arc::new(fiberlb_balance::Pool::new(rules(record), seats));
+        let members = Arc::new(fiberlb_balance::Pool::new(balancing_rules(record), slots));
         let persistence = record.persistence.as_ref().map(|persistence| {
             let ids = source.members.values().map(|member| member.id);
-            Persistence::next(before.and_then(|before| before.persistence.as_ref()), persistence, id, ids)
+            Persistence::from_record(
+                previous.and_then(|previous| previous.persistence.as_ref()),
+                persistence,
+                id,
+                ids,
+            )
         });
-        let check = record.checked_by().map(check);
+        let check = record.enabled_monitor().map(check_from_monitor);
         Arc::new(Pool {
             id,
             check,
@@ -377,13 +390,12 @@ impl Plan {
     }
 }
 
-/// The listener of before, if it is the same.
-fn same(before: Option<&Arc<Listener>>, listener: Listener) -> Arc<Listener> {
-    let before = before.filter(|before| ***before == listener);
-    before.cloned().unwrap_or_else(|| Arc::new(listener))
+fn reuse_if_unchanged(previous: Option<&Arc<Listener>>, listener: Listener) -> Arc<Listener> {
+    let previous = previous.filter(|previous| ***previous == listener);
+    previous.cloned().unwrap_or_else(|| Arc::new(listener))
 }
 
-fn listener(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>) -> Listener {
+fn listener_from_record(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>) -> Listener {
     Listener {
         id,
         tenant: Arc::default(),
@@ -391,7 +403,7 @@ fn listener(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>
         client_data_timeout: Duration::from_millis(record.client_data_timeout_ms),
         member_connect_timeout: Duration::from_millis(record.member_connect_timeout_ms),
         member_data_timeout: Duration::from_millis(record.member_data_timeout_ms),
-        // One of metrics has a pool of its own id.
+        // A Prometheus listener has an internal pool with the same id.
         pool: pools.get(&record.pool.unwrap_or(id)).cloned(),
         tls: None,
         handling: Handling::default(),
@@ -401,9 +413,9 @@ fn listener(id: Uuid, record: &ListenerRecord, pools: &BTreeMap<Uuid, Arc<Pool>>
     }
 }
 
-fn rules(record: &PoolRecord) -> Rules {
+fn balancing_rules(record: &PoolRecord) -> Rules {
     let algorithm = match record.algorithm {
-        // Only so all machines give an address to the same member.
+        // Only source IP hashing makes all nodes assign an address to the same member.
         _ if record.persistence == Some(PersistenceRecord::SourceIp) => Algorithm::SourceIp,
         records::Algorithm::RoundRobin => Algorithm::RoundRobin,
         records::Algorithm::LeastConnections => Algorithm::LeastConnections,
@@ -411,7 +423,7 @@ fn rules(record: &PoolRecord) -> Rules {
         records::Algorithm::SourceIpPort => Algorithm::SourceIpPort,
         records::Algorithm::TwoRandom => Algorithm::TwoRandom,
     };
-    let monitor = record.checked_by().map(|monitor| Monitor {
+    let monitor = record.enabled_monitor().map(|monitor| Monitor {
         interval: Duration::from_millis(monitor.interval_ms),
         rise: monitor.rise,
         fall: monitor.fall,
@@ -420,12 +432,12 @@ fn rules(record: &PoolRecord) -> Rules {
     if record.fail_closed { Rules { up_percent_min: 0, ..rules } } else { rules }
 }
 
-fn check(monitor: &MonitorRecord) -> Check {
-    let over = match &monitor.check {
-        CheckRecord::Tcp | CheckRecord::Http { .. } => Over::Tcp,
-        CheckRecord::TlsHello | CheckRecord::Https { .. } => Over::Tls,
-        CheckRecord::UdpConnect => Over::Udp,
-        CheckRecord::Grpc => Over::Grpc,
+fn check_from_monitor(monitor: &MonitorRecord) -> Check {
+    let transport = match &monitor.check {
+        CheckRecord::Tcp | CheckRecord::Http { .. } => CheckTransport::Tcp,
+        CheckRecord::TlsHello | CheckRecord::Https { .. } => CheckTransport::Tls,
+        CheckRecord::UdpConnect => CheckTransport::Udp,
+        CheckRecord::Grpc => CheckTransport::Grpc,
     };
     let request = match &monitor.check {
         CheckRecord::Http { method, path, codes, host }
@@ -433,12 +445,12 @@ fn check(monitor: &MonitorRecord) -> Check {
             method: method.clone(),
             path: path.clone(),
             host: host.clone(),
-            // They were read before they were taken over.
+            // The codes were validated when the record entered the desired state.
             codes: codes.parse().unwrap_or_default(),
         }),
         CheckRecord::Tcp | CheckRecord::TlsHello | CheckRecord::UdpConnect | CheckRecord::Grpc => None,
     };
-    Check { timeout: Duration::from_millis(monitor.timeout_ms), over, request }
+    Check { timeout: Duration::from_millis(monitor.timeout_ms), transport, request }
 }
 
 #[cfg(test)]

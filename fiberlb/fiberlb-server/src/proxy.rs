@@ -1,21 +1,21 @@
-//! Passes the requests of clients to members of pools, and the answers back.
+//! The data plane: forwards client requests to pool members and relays the responses.
 //!
-//! All of it runs within one thread: nothing here is shared with other workers but the members' load and health, and no request waits for a
-//! lock, except where clients are counted or known by their addresses.
+//! Each worker is single-threaded and shares only the members' load and health with the others. Requests take
+//! no locks, except to count clients or to look them up by address.
 //!
-//! From outside to inside: `entrance` is where a client comes in: one of a listener for TCP goes on in `tcp`, the others in `client`. That is
-//! one connection of a client; it gives each of its requests to a member, by the rules of its `door`. `secure` is TLS, if the listener speaks
-//! it, and `http2` makes each request of HTTP/2 look like a connection of its own. `exchange` is one request at one member, and `pipes` what
-//! follows if both agree on another protocol. Where messages end, and how they are written for the next hop, is in `fiberlb-http`; who gets a
-//! request is in `fiberlb-balance`. Datagrams are in `udp`.
+//! `dispatch` hands an accepted connection to `tcp` for TCP listeners, and to `client` otherwise. `client`
+//! routes each request to a member using the configuration of its `frontend`. `secure` implements TLS, and
+//! `http2` presents each HTTP/2 stream as a separate connection. `exchange` runs one request against one
+//! member, and `pipes` relays bytes after a protocol upgrade. `udp` handles datagrams. Message framing and
+//! serialization are in `fiberlb-http`, and member selection is in `fiberlb-balance`.
 //!
 //! # Invariants
-//! - A request goes to its end by the rules under which it began.
-//! - Nobody's data piles up: what one side does not take is not read from the other.
-//! - A request is sent again only if nothing was heard of it and it does no harm twice, or if it had not reached anybody. Two members at most leave
-//!   it unanswered.
-//! - A client never takes a part of an answer for the whole.
-//! - A connection on which nothing happens costs no buffer, and ends in time.
+//! - A request completes under the configuration that it started with.
+//! - Backpressure is end to end: while one side does not accept data, the other is not read.
+//! - A request is retried only if it reached no member, or if it is idempotent and no response has started.
+//!   At most two members can leave it unanswered.
+//! - A truncated response never looks complete to the client.
+//! - An idle connection holds no buffer, and eventually times out.
 
 mod buffer;
 mod client;
@@ -53,36 +53,36 @@ use photon_runtime::errors::chain;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Trunks};
+use self::{buffer::BufferPool, connection_pool::ConnectionPool, handshakes::Handshakes, http2::Http2Pool};
 pub(crate) use self::{
     connection_limit::{ConnectionLimit, ProcessLimit},
-    counters::{CLASSES, Counters},
-    dispatch::{receive, screen},
-    failure::{Failure, is_lack},
+    counters::{Counters, STATUS_CLASSES},
+    dispatch::{check_access, serve_connection},
+    failure::{Failure, is_resource_exhaustion},
     frontend::{ConnectionGuard, Frontend, Route},
-    retries::Retries,
+    retries::RetryBudget,
     shared_port::route_connection,
     transport::Traffic,
 };
-use crate::{checks::Failing, plan::Target};
+use crate::{checks::FailingMember, plan::Target};
 
-/// Lines about failing members that a worker writes into the log in a second.
-const LINES_MAX: u32 = 5;
+/// The maximum number of member failures that a worker logs per second.
+const FAILURE_LOGS_MAX: u32 = 5;
 
-/// What all connections of one worker use.
+/// State shared by all connections of one worker.
 #[derive(Debug)]
 pub(crate) struct WorkerContext {
     buffers: Rc<BufferPool>,
-    spares: ConnectionPool,
-    trunks: Trunks,
+    http1_pool: ConnectionPool,
+    http2_pool: Http2Pool,
     handshakes: Handshakes,
-    pipes: tcp::Pipes,
-    /// The datagrams that are just passed on. Who has none needs no memory for them.
+    pipes: tcp::PipePool,
+    /// Buffers for the datagrams being forwarded. Allocated on first use.
     batch: LazyCell<RefCell<udp::Batch>>,
-    /// Where members are told of whose requests fail in a row.
-    failing: mpsc::Sender<Failing>,
-    lines: Cell<u32>,
-    pub(crate) house: ProcessLimit,
+    /// Notifies the health checker of members with consecutive failed requests.
+    failing: mpsc::Sender<FailingMember>,
+    failures_logged: Cell<u32>,
+    pub(crate) process_limit: ProcessLimit,
     /// The frontends that a host router can select, by listener.
     pub(crate) frontends: RefCell<HashMap<Uuid, Rc<Frontend>>>,
     /// Scratch space for inspecting new connections.
@@ -90,19 +90,19 @@ pub(crate) struct WorkerContext {
 }
 
 impl WorkerContext {
-    pub(crate) fn new(failing: mpsc::Sender<Failing>, house: ProcessLimit) -> Rc<Self> {
+    pub(crate) fn new(failing: mpsc::Sender<FailingMember>, process_limit: ProcessLimit) -> Rc<Self> {
         Rc::new(Self {
             buffers: Rc::default(),
-            spares: ConnectionPool::default(),
-            trunks: Trunks::default(),
+            http1_pool: ConnectionPool::default(),
+            http2_pool: Http2Pool::default(),
             handshakes: Handshakes::default(),
-            pipes: tcp::Pipes::default(),
+            pipes: tcp::PipePool::default(),
             batch: LazyCell::new(RefCell::default),
             failing,
-            lines: Cell::default(),
+            failures_logged: Cell::default(),
             frontends: RefCell::default(),
             peek_buffer: RefCell::default(),
-            house,
+            process_limit,
         })
     }
 
@@ -110,40 +110,42 @@ impl WorkerContext {
         self.frontends.borrow().get(&listener).cloned()
     }
 
-    /// To be called each second.
+    /// Expires idle member connections and resets the log rate limit. Call once per second.
     pub(crate) fn tick(&self) {
-        self.spares.sweep();
-        self.trunks.sweep();
-        self.lines.set(0);
+        self.http1_pool.sweep();
+        self.http2_pool.sweep();
+        self.failures_logged.set(0);
     }
 
-    /// Closes a door. Who waits there already comes in, however many are inside.
-    pub(crate) fn close(&self, door: &Frontend, idle_time: Duration) {
-        door.close(idle_time);
-        self.house.look();
+    /// Closes a frontend. Connections in its backlog are still accepted, regardless of the connection limits.
+    pub(crate) fn close(&self, frontend: &Frontend, idle_time: Duration) {
+        frontend.close(idle_time);
+        self.process_limit.wake_waiters();
     }
 
-    /// Ends what the process can do without, because it has too much open.
-    pub(crate) fn make_room(&self) {
-        self.spares.clear();
-        self.trunks.clear();
+    /// Closes idle member connections and spare pipes when the process runs out of file descriptors.
+    pub(crate) fn release_idle_resources(&self) {
+        self.http1_pool.clear();
+        self.http2_pool.clear();
         self.pipes.clear();
     }
 
-    /// A member has not answered a request.
-    fn blame(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
+    /// Counts and logs a failed request against a member, and reports repeated failures to the health
+    /// checker.
+    fn record_member_failure(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
         let Some(pool) = &route.listener.pool else { return };
         member.stats.record_error();
-        let lines = self.lines.get();
-        if lines < LINES_MAX {
-            self.lines.set(lines + 1);
-            let (listener, error) = (route.listener.id, chain(failure));
+        let failures_logged = self.failures_logged.get();
+        if failures_logged < FAILURE_LOGS_MAX {
+            self.failures_logged.set(failures_logged + 1);
+            let listener = route.listener.id;
+            let error = chain(failure);
             tracing::warn!(%listener, member = %member.target.address, %error, "request to a member failed");
         }
         if pool.members.failed(member) {
             let reason = chain(failure).to_string();
-            let failing = Failing { pool: pool.id, member: member.id, reason };
-            // With a full queue there is enough to do already, and the next failures are told.
+            let failing = FailingMember { pool: pool.id, member: member.id, reason };
+            // If the queue is full, drop the report: later failures produce another.
             drop(self.failing.try_send(failing));
         }
     }

@@ -1,8 +1,9 @@
-//! The PROXY protocol: a header in front of everything else, by which a proxy tells who its client is. Pure.
+//! The PROXY protocol: a header at the start of a connection in which a proxy passes on its client's address.
+//! Pure.
 //!
-//! The source is HAProxy's `doc/proxy-protocol.txt`, of both versions. Each header is read in one way only: what the text does not allow is
-//! refused, and nobody is taken for a client of whom that is not certain. What stands behind a header belongs to the connection, and is never
-//! looked at.
+//! Implements both versions of HAProxy's `doc/proxy-protocol.txt`. Parsing is strict: anything that the
+//! specification does not allow is rejected, so a client address is never guessed. Data after the header is
+//! not examined.
 
 mod v1;
 mod v2;
@@ -11,10 +12,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// Longest header. Proxies need some hundred bytes at most.
+/// The maximum header size. Real proxies send at most a few hundred bytes.
 pub(crate) const BYTES_MAX: usize = 4 << 10;
 
-/// How members are told who the client is.
+/// The PROXY protocol version sent to members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ProxyVersion {
@@ -24,24 +25,25 @@ pub(crate) enum ProxyVersion {
     V2,
 }
 
-/// Both ends of a client's connection, as the client has them.
+/// The source and destination addresses of the client's original connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Ends {
+pub(crate) struct AddressPair {
     pub(crate) client: SocketAddr,
     pub(crate) server: SocketAddr,
 }
 
-/// A header that has arrived whole.
+/// A parsed header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Header {
-    pub(crate) bytes: usize,
-    /// `None`: the proxy speaks for itself, or does not know its client. Then the ends are those of its own connection.
-    pub(crate) ends: Option<Ends>,
+    pub(crate) length: usize,
+    /// `None` if the proxy connects on its own behalf or does not know its client. The addresses of the
+    /// proxy's connection then apply.
+    pub(crate) addresses: Option<AddressPair>,
 }
 
-/// Why a header is refused.
+/// The reason why a header is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Malformed {
+pub(crate) enum ProxyHeaderError {
     #[error("the PROXY protocol header is missing")]
     NoHeader,
     #[error("the header is too long")]
@@ -53,14 +55,14 @@ pub(crate) enum Malformed {
     #[error("unsupported version or command")]
     Command,
     #[error("malformed TLVs")]
-    Additions,
+    Tlvs,
     #[error("the header's checksum is wrong")]
     Checksum,
 }
 
-impl Ends {
-    /// The same, with addresses of one family: of IPv4 if both are.
-    fn alike(self) -> (IpAddr, IpAddr) {
+impl AddressPair {
+    /// Returns both IP addresses in one family: IPv4 if both are IPv4, and otherwise IPv6.
+    fn ips_in_same_family(self) -> (IpAddr, IpAddr) {
         match (self.client.ip().to_canonical(), self.server.ip().to_canonical()) {
             (IpAddr::V4(client), IpAddr::V6(server)) => (client.to_ipv6_mapped().into(), server.into()),
             (IpAddr::V6(client), IpAddr::V4(server)) => (client.into(), server.to_ipv6_mapped().into()),
@@ -69,29 +71,30 @@ impl Ends {
     }
 }
 
-/// Reads the header at the beginning of a connection. `None`: there is more to come, and all that has arrived belongs to the header.
-pub(crate) fn read(arrived: &[u8]) -> Result<Option<Header>, Malformed> {
-    match arrived.first() {
+/// Parses the header at the start of a connection. Returns `None` if it is incomplete; all of `input` then
+/// belongs to it.
+pub(crate) fn read(input: &[u8]) -> Result<Option<Header>, ProxyHeaderError> {
+    match input.first() {
         None => Ok(None),
-        Some(b'P') => v1::read(arrived),
-        Some(_) => v2::read(arrived),
+        Some(b'P') => v1::read(input),
+        Some(_) => v2::read(input),
     }
 }
 
-/// The header for a member whom a client is passed on to.
-pub(crate) fn header(version: ProxyVersion, ends: Ends) -> Vec<u8> {
+/// Encodes the header for a proxied client connection.
+pub(crate) fn header(version: ProxyVersion, addresses: AddressPair) -> Vec<u8> {
     match version {
-        ProxyVersion::V1 => v1::header(ends).into_bytes(),
-        ProxyVersion::V2 => v2::header(Some(ends)),
+        ProxyVersion::V1 => v1::header(addresses).into_bytes(),
+        ProxyVersion::V2 => v2::header(Some(addresses)),
     }
 }
 
-/// The header of a connection that is nobody else's, such as a check, between these ends.
+/// Encodes the header for a connection that has no client, such as a health check.
 ///
-/// Version 1 has a word for that as well, `UNKNOWN`, which some servers refuse.
-pub(crate) fn own_header(version: ProxyVersion, ends: Ends) -> Vec<u8> {
+/// Version 1 uses the connection's own addresses, because some servers reject `UNKNOWN`.
+pub(crate) fn local_header(version: ProxyVersion, addresses: AddressPair) -> Vec<u8> {
     match version {
-        ProxyVersion::V1 => v1::header(ends).into_bytes(),
+        ProxyVersion::V1 => v1::header(addresses).into_bytes(),
         ProxyVersion::V2 => v2::header(None),
     }
 }

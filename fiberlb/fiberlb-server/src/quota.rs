@@ -4,13 +4,13 @@ use photon_records::Countable;
 
 use crate::metadata::keys::Kind;
 
-/// What a project has, and may have.
+/// A project's resource counts and limits.
 pub(crate) type QuotaUsage = photon_records::QuotaUsage<Kind>;
 
-/// Why a project does not get something, or is not closed.
+/// The reason why a project cannot create a resource or be closed.
 pub(crate) type QuotaError = photon_records::QuotaError<Kind>;
 
-/// A project that has none of these has nothing else, and can be closed.
+/// All other resources belong to one of these, so a project without them can be closed.
 pub(crate) const DELETION_BLOCKERS: [Kind; 2] = [Kind::Balancer, Kind::Certificate];
 
 impl Countable for Kind {
@@ -25,7 +25,7 @@ impl Countable for Kind {
     }
 
     fn word(self) -> &'static str {
-        Self::word(self)
+        Self::display_name(self)
     }
 
     fn usual_max(self) -> u64 {
@@ -41,13 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn closed_project_had_nothing_and_gets_nothing() {
-        let mut held = QuotaUsage::default();
-        held.gain(Kind::Balancer, 1).unwrap();
-        let refused = held.close(&DELETION_BLOCKERS).unwrap_err();
-        assert_eq!(refused.to_string(), "the project has 1 load balancer, which must be deleted first");
-        held.lose(Kind::Balancer, 1);
-        held.close(&DELETION_BLOCKERS).unwrap();
-        assert_eq!(held.gain(Kind::Balancer, 1), Err(QuotaError::Closed));
+    fn closing_requires_empty_project_and_blocks_creation() {
+        let mut usage = QuotaUsage::default();
+        usage.allocate(Kind::Balancer, 1).unwrap();
+        let error = usage.close(&DELETION_BLOCKERS).unwrap_err();
+        assert_eq!(error.to_string(), "the project has 1 load balancer, which must be deleted first");
+        usage.release(Kind::Balancer, 1);
+        usage.close(&DELETION_BLOCKERS).unwrap();
+        assert_eq!(usage.allocate(Kind::Balancer, 1), Err(QuotaError::Closed));
     }
 }

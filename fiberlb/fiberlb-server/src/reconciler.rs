@@ -1,4 +1,5 @@
-//! Keeps members in step with their ports, groups and host names, and DNS records with their load balancers. The first living node does it.
+//! Reconciles members with their ports, groups and host names, and DNS records with their load balancers.
+//! Only the first live node by name does this.
 
 mod isolation;
 
@@ -24,17 +25,17 @@ use crate::{
     cloud::membership,
     desired_state::DesiredPool,
     editor::{Author, Editor, SyncGuests, SyncHost},
-    machines::Machines,
+    machines::NodeCache,
     metadata::networks::HostRecord,
     plan::Plan,
     resolver,
 };
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// A long pass is followed by a pause of so many times its length.
+/// After a slow pass, sleep for this multiple of its duration.
 const PAUSE_FACTOR: u32 = 4;
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
-/// Per project.
+/// Concurrent DNS lookups per project.
 const LOOKUPS_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
@@ -43,45 +44,48 @@ pub(crate) struct Reconciler {
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
     pub(crate) editor: Editor,
     pub(crate) projects: Projects,
-    pub(crate) machines: Machines,
+    pub(crate) nodes: NodeCache,
 }
 
 impl Reconciler {
     pub(crate) fn start(self, context: &Context) {
         self.start_isolation(context);
-        let (publisher, stop) = (self.clone(), context.tasks.shutdown());
+        let publisher = self.clone();
+        let shutdown = context.tasks.shutdown();
         self.editor.cloud.dns.spawn(context, move || publisher.clone().dns_names());
-        let (hosts, stopping) = (self.clone(), stop.clone());
+        let reconciler = self.clone();
+        let hosts_shutdown = shutdown.clone();
         context.tasks.spawn("members by host name", async move {
-            stopping.run_until_cancelled(hosts.sync_hosts()).await;
+            hosts_shutdown.run_until_cancelled(reconciler.sync_hosts()).await;
         });
         context.tasks.spawn("members in networks", async move {
             while self.editor.cloud.has_networks()
-                && stop.run_until_cancelled(self.sync_members()).await.is_some()
+                && shutdown.run_until_cancelled(self.sync_members()).await.is_some()
             {}
         });
     }
 
-    /// The plan and the addresses of the living nodes, if this one is in charge and up to date.
-    async fn lead(&self) -> Option<(Arc<Plan>, Vec<IpAddr>)> {
-        let living = self.machines.living().await.ok()?;
+    /// Returns the plan and the live nodes' public addresses, if this node is the leader and its plan is
+    /// current.
+    async fn leader_state(&self) -> Option<(Arc<Plan>, Vec<IpAddr>)> {
+        let live_nodes = self.nodes.living().await.ok()?;
         let plan = Arc::clone(&self.plans.borrow());
         let is_current =
-            plan.version > Version::ABSENT && living.values().all(|node| node.version <= plan.version);
-        (is_current && living.keys().next() == Some(&self.node))
-            .then(|| (plan, living.values().filter_map(|node| node.public_address).collect()))
+            plan.version > Version::ABSENT && live_nodes.values().all(|node| node.version <= plan.version);
+        let is_leader = live_nodes.keys().next() == Some(&self.node);
+        (is_current && is_leader)
+            .then(|| (plan, live_nodes.values().filter_map(|node| node.public_address).collect()))
     }
 
     async fn dns_names(self) -> Option<Names> {
-        let ((plan, mut nodes), mut names) = (self.lead().await?, Names::new());
+        let (plan, mut nodes) = self.leader_state().await?;
+        let mut names = Names::new();
         if nodes.is_empty() {
             nodes.push(Ipv4Addr::LOCALHOST.into());
         }
         for balancer in plan.source.balancers.values().filter(|balancer| !balancer.dns_name.is_empty()) {
-            names
-                .entry(balancer.dns_name.clone())
-                .or_default()
-                .extend(balancer.client_address().map_or_else(|| nodes.clone(), |address| vec![address]));
+            let addresses = balancer.client_address().map_or_else(|| nodes.clone(), |address| vec![address]);
+            names.entry(balancer.dns_name.clone()).or_default().extend(addresses);
         }
         Some(names)
     }
@@ -103,7 +107,7 @@ impl Reconciler {
                 }
                 _ = ticks.tick() => {}
             }
-            let (plan, _) = self.lead().await.unwrap_or_default();
+            let (plan, _) = self.leader_state().await.unwrap_or_default();
             for project in plan.tenants.keys() {
                 if running.insert(project.clone()) {
                     passes.push(self.sync_project_hosts(Arc::clone(&plan), project.clone()));
@@ -112,7 +116,8 @@ impl Reconciler {
         }
     }
 
-    /// Returns `project`.
+    /// Resolves the host names of one project's pools. Returns `project`, so that the caller knows which pass
+    /// finished.
     async fn sync_project_hosts(&self, plan: Arc<Plan>, project: String) -> String {
         let mut lookups = FuturesUnordered::new();
         for (id, pool) in &plan.source.pools {
@@ -137,7 +142,7 @@ impl Reconciler {
         project
     }
 
-    /// A failed lookup changes nothing.
+    /// Updates a pool's members from one host name's addresses. A failed lookup changes nothing.
     async fn sync_host(
         &self,
         project: &str,
@@ -153,14 +158,15 @@ impl Reconciler {
         if !has_stale && addresses.iter().all(|address| pool.members.contains_key(address)) {
             return Ok(());
         }
-        let (refusal, _) =
+        let (rejection, _) =
             self.editor.edit(project, &self.author(), &SyncHost { pool: id, host, addresses }).await?;
-        refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+        rejection.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 
     async fn sync_members(&self) {
-        let (began, author) = (Instant::now(), self.author());
-        let (plan, _) = self.lead().await.unwrap_or_default();
+        let started_at = Instant::now();
+        let author = self.author();
+        let (plan, _) = self.leader_state().await.unwrap_or_default();
         for (id, pool) in &plan.source.pools {
             let Some(record) = &pool.record else { continue };
             let project = plan.source.project_of(record.balancer);
@@ -177,6 +183,6 @@ impl Reconciler {
             }
         }
         drop(plan);
-        sleep(INTERVAL.max(began.elapsed() * PAUSE_FACTOR)).await;
+        sleep(INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR)).await;
     }
 }

@@ -1,6 +1,7 @@
 //! Status reports of the data plane.
 //!
-//! It tells all that it finds out, as often as it likes. Only what is not well is kept, and only what is new wakes anybody.
+//! The data plane may report the same state repeatedly. Only unhealthy listeners and members are retained,
+//! and only changes notify subscribers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,43 +21,45 @@ use crate::{
         ServiceStore,
         addresses::RouterRecord,
         keys,
-        records::{MachineRecord, Remark},
+        records::{NodeRecord, StatusMessage},
     },
     plan::{Plan, Pool, Target},
 };
 
-/// Between two writes of a machine's record, when changes are rare.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The minimum interval between two writes of the node's record.
+const WRITE_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// What a machine says fits into its record. Most of it is said of many at once, and then each costs as much as its id.
+/// The size limit that keeps a node's status within one record. Resources with the same message share a
+/// remark, so most cost only their ID.
 const BYTES_MAX: usize = 800 << 10;
 const ID_BYTES: usize = 40;
-/// Of a remark, without its message and ids.
+/// The encoded size of a remark, excluding its message and IDs.
 const REMARK_BYTES: usize = 64;
-/// Longest reason that is kept.
+/// Longer messages are truncated.
 const MESSAGE_CHARS_MAX: usize = 200;
 
-/// Where the data plane tells how it is. Clones tell of the same machine, from any thread.
+/// The handle through which the data plane reports its status. Clones share the state and can be used from
+/// any thread.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reports(watch::Sender<Seen>);
+pub(crate) struct Reports(watch::Sender<NodeStatus>);
 
-/// What is known of a machine.
+/// The current status of this node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct NodeStatus {
     version: Version,
     listeners: BTreeMap<Uuid, Finding>,
-    /// By their pools.
+    /// Keyed by pool ID, then by member ID.
     members: BTreeMap<Uuid, BTreeMap<Uuid, Finding>>,
     addresses: BTreeSet<IpAddr>,
-    /// Those that the machine has as others do.
-    shared: BTreeSet<IpAddr>,
+    /// The addresses that this node holds at the same time as other nodes.
+    shared_addresses: BTreeSet<IpAddr>,
     routers: BTreeMap<IpAddr, RouterRecord>,
     pub(crate) node_addresses: BTreeSet<IpAddr>,
     pub(crate) bound_tcp: BTreeSet<SocketAddr>,
     pub(crate) bound_udp: BTreeSet<SocketAddr>,
 }
 
-/// What there is to say of a listener or a member.
+/// A problem with a listener or a member.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Finding {
     gets_traffic: bool,
@@ -66,121 +69,133 @@ struct Finding {
 }
 
 impl Reports {
-    /// All workers work by this plan now. What was told of listeners and pools that are not in it is forgotten.
-    pub(crate) fn works_by(&self, plan: &Plan) {
-        let served: Vec<Uuid> = plan.served().collect();
-        self.0.send_if_modified(|seen| {
-            let (version, count) = (seen.version, seen.listeners.len() + seen.members.len());
-            seen.version = plan.version;
-            seen.listeners.retain(|id, _| served.contains(id));
-            seen.members.retain(|id, _| plan.pools.contains_key(id));
-            seen.version != version || seen.listeners.len() + seen.members.len() != count
+    /// Records that all workers have applied `plan`, and drops the status of listeners and pools that are not
+    /// in it.
+    pub(crate) fn set_applied_plan(&self, plan: &Plan) {
+        let served: Vec<Uuid> = plan.listener_ids().collect();
+        self.0.send_if_modified(|status| {
+            let version = status.version;
+            let count = status.listeners.len() + status.members.len();
+            status.version = plan.version;
+            status.listeners.retain(|id, _| served.contains(id));
+            status.members.retain(|id, _| plan.pools.contains_key(id));
+            status.version != version || status.listeners.len() + status.members.len() != count
         });
     }
 
-    /// Notes the bound sockets. They are not in the node's record, so this triggers no write.
+    /// Records the bound sockets. They are not in the node's record, so this triggers no write.
     pub(crate) fn set_bound(&self, tcp: &BTreeSet<SocketAddr>, udp: &BTreeSet<SocketAddr>) {
-        self.0.send_if_modified(|seen| {
-            seen.bound_tcp.clone_from(tcp);
-            seen.bound_udp.clone_from(udp);
+        self.0.send_if_modified(|status| {
+            status.bound_tcp.clone_from(tcp);
+            status.bound_udp.clone_from(udp);
             false
         });
     }
 
     fn refresh_node_addresses(&self) {
         let addresses = link::node_addresses();
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.node_addresses != addresses;
-            seen.node_addresses = addresses;
+        self.0.send_if_modified(|status| {
+            let is_new = status.node_addresses != addresses;
+            status.node_addresses = addresses;
             is_new
         });
     }
 
-    /// A listener is served, or why not, in words.
-    pub(crate) fn listener(&self, id: Uuid, failure: Option<String>) {
-        self.served(id, failure.map(|failure| (false, failure)));
+    /// Records why a listener is not served, or clears its error.
+    pub(crate) fn set_listener_failure(&self, id: Uuid, failure: Option<String>) {
+        self.set_listener_status(id, failure.map(|failure| (false, failure)));
     }
 
-    /// The same, or what is wrong with a listener, and whether it gets traffic all the same.
-    pub(crate) fn served(&self, id: Uuid, error: Option<(bool, String)>) {
-        let finding = error.map(|(gets_traffic, why)| Finding {
+    /// Sets or clears a listener's error. The flag is true if the listener still receives traffic.
+    pub(crate) fn set_listener_status(&self, id: Uuid, error: Option<(bool, String)>) {
+        let finding = error.map(|(gets_traffic, reason)| Finding {
             gets_traffic,
             is_down: !gets_traffic,
             is_barred: false,
-            message: cut(why),
+            message: truncate_message(reason),
         });
-        self.note(id, finding);
+        self.set_finding(id, finding);
     }
 
-    /// The machine cannot have the port or the address of a listener, until somebody changes the machine.
-    pub(crate) fn barred(&self, id: Uuid, why: String) {
-        self.note(
+    /// Records that this node cannot bind a listener's port or address until an operator changes the node.
+    pub(crate) fn set_listener_barred(&self, id: Uuid, reason: String) {
+        self.set_finding(
             id,
-            Some(Finding { gets_traffic: false, is_down: true, is_barred: true, message: cut(why) }),
+            Some(Finding {
+                gets_traffic: false,
+                is_down: true,
+                is_barred: true,
+                message: truncate_message(reason),
+            }),
         );
     }
 
-    fn note(&self, id: Uuid, finding: Option<Finding>) {
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.listeners.get(&id) != finding.as_ref();
+    fn set_finding(&self, id: Uuid, finding: Option<Finding>) {
+        self.0.send_if_modified(|status| {
+            let is_new = status.listeners.get(&id) != finding.as_ref();
             match finding {
-                Some(finding) => seen.listeners.insert(id, finding),
-                None => seen.listeners.remove(&id),
+                Some(finding) => status.listeners.insert(id, finding),
+                None => status.listeners.remove(&id),
             };
             is_new
         });
     }
 
-    /// How all members of a pool are, by its checker.
-    pub(crate) fn pool<'a>(&self, pool: &Pool, reports: impl Iterator<Item = Report<'a, Target>>) {
+    /// Records the health of all members of a pool.
+    pub(crate) fn set_member_health<'a>(
+        &self,
+        pool: &Pool,
+        reports: impl Iterator<Item = Report<'a, Target>>,
+    ) {
         let is_checked = pool.check.is_some();
-        let members: BTreeMap<_, _> = reports.filter_map(|report| finding(&report, is_checked)).collect();
+        let members: BTreeMap<_, _> =
+            reports.filter_map(|report| member_finding(&report, is_checked)).collect();
         let members = Some(members).filter(|members| !members.is_empty());
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.members.get(&pool.id) != members.as_ref();
+        self.0.send_if_modified(|status| {
+            let is_new = status.members.get(&pool.id) != members.as_ref();
             match members {
-                Some(members) => seen.members.insert(pool.id, members),
-                None => seen.members.remove(&pool.id),
+                Some(members) => status.members.insert(pool.id, members),
+                None => status.members.remove(&pool.id),
             };
             is_new
         });
     }
 
-    /// The addresses that the machine has at the moment, of those that one machine at a time has.
-    pub(crate) fn addresses(&self, held: BTreeSet<IpAddr>) {
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.addresses != held;
-            seen.addresses = held;
+    /// Records the failover addresses that this node currently holds. Each is held by one node at a time.
+    pub(crate) fn set_exclusive_addresses(&self, addresses: BTreeSet<IpAddr>) {
+        self.0.send_if_modified(|status| {
+            let is_new = status.addresses != addresses;
+            status.addresses = addresses;
             is_new
         });
     }
 
-    /// The same of those that all machines have.
-    pub(crate) fn shared_addresses(&self, shared: BTreeSet<IpAddr>) {
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.shared != shared;
-            seen.shared = shared;
+    /// Records the addresses that this node holds together with all other nodes.
+    pub(crate) fn set_shared_addresses(&self, shared: BTreeSet<IpAddr>) {
+        self.0.send_if_modified(|status| {
+            let is_new = status.shared_addresses != shared;
+            status.shared_addresses = shared;
             is_new
         });
     }
 
-    /// How the machine stands with a router.
-    pub(crate) fn router(&self, router: IpAddr, record: RouterRecord) {
-        self.0.send_if_modified(|seen| {
-            let is_new = seen.routers.get(&router) != Some(&record);
-            seen.routers.insert(router, record);
+    /// Records the state of the BGP session with a router.
+    pub(crate) fn set_router_state(&self, router: IpAddr, record: RouterRecord) {
+        self.0.send_if_modified(|status| {
+            let is_new = status.routers.get(&router) != Some(&record);
+            status.routers.insert(router, record);
             is_new
         });
     }
 
-    /// What is known now, and whenever it changes.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Seen> {
+    /// Subscribes to the status and its changes.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<NodeStatus> {
         self.0.subscribe()
     }
 
-    /// Writes all this down in the record of the machine of this `name`, which ChainFire calls `node`, for as long as the process takes
-    /// anything new.
-    pub(crate) fn tell(
+    /// Spawns the tasks that publish the status in the record of node `name` until the process drains. `node`
+    /// is the node's name in ChainFire.
+    pub(crate) fn spawn_publisher(
         &self,
         (name, node): (&str, String),
         listen: IpAddr,
@@ -196,86 +211,98 @@ impl Reports {
                 reports.refresh_node_addresses();
             }
         });
-        let record = move |seen: &Seen| MachineRecord {
+        let record = move |status: &NodeStatus| NodeRecord {
             node: node.clone(),
             api_url: api_url.clone(),
             node_addresses: link::node_addresses(),
             public_address: Some(listen)
                 .filter(|address| link::is_routable(*address) && !address.is_unspecified())
                 .or_else(default_route::find),
-            ..seen.record()
+            ..status.record()
         };
-        let (news, takeover) = ((self.subscribe(), record), context.takeover.clone());
-        let (key, draining) = (keys::machine(name), context.shutdown.draining());
-        let told = photon_records::report_status_as(key, news, PAUSE, store.clone(), takeover, draining);
-        context.tasks.spawn("machine", told);
+        let updates = (self.subscribe(), record);
+        let takeover = context.takeover.clone();
+        let key = keys::node(name);
+        let draining = context.shutdown.draining();
+        let task = photon_records::report_status_as(
+            key,
+            updates,
+            WRITE_INTERVAL_MIN,
+            store.clone(),
+            takeover,
+            draining,
+        );
+        context.tasks.spawn("machine", task);
     }
 }
 
-impl Seen {
-    /// Of the last plan by which all workers work.
+impl NodeStatus {
+    /// The version of the latest plan that all workers have applied.
     pub(crate) fn version(&self) -> Version {
         self.version
     }
 
-    /// Whether a listener of that plan gets traffic.
+    /// Whether a listener of the applied plan receives traffic.
     pub(crate) fn serves(&self, listener: Uuid) -> bool {
         self.listeners.get(&listener).is_none_or(|finding| finding.gets_traffic)
     }
 
-    /// What a machine writes about itself, but for its name and the time.
-    pub(crate) fn record(&self) -> MachineRecord {
-        let mut room = BYTES_MAX;
-        let listeners = remarks(self.listeners.iter(), &mut room);
-        let members = remarks(self.members.values().flatten(), &mut room);
-        MachineRecord {
+    /// Builds the node's status record, without its identity and timestamp.
+    pub(crate) fn record(&self) -> NodeRecord {
+        let mut remaining_bytes = BYTES_MAX;
+        let listeners = remarks(self.listeners.iter(), &mut remaining_bytes);
+        let members = remarks(self.members.values().flatten(), &mut remaining_bytes);
+        NodeRecord {
             version: self.version,
             listeners,
             members,
-            is_partial: room == 0,
-            addresses: self.addresses.union(&self.shared).copied().collect(),
+            is_partial: remaining_bytes == 0,
+            addresses: self.addresses.union(&self.shared_addresses).copied().collect(),
             routers: self.routers.clone(),
-            ..MachineRecord::default()
+            ..NodeRecord::default()
         }
     }
 }
 
-/// Puts together what is said of several, for as long as there is room; afterwards there is none at all.
-fn remarks<'a>(found: impl Iterator<Item = (&'a Uuid, &'a Finding)>, room: &mut usize) -> Vec<Remark> {
+/// Groups identical findings into remarks within `remaining_bytes`, which becomes 0 if any are omitted.
+fn remarks<'a>(
+    findings: impl Iterator<Item = (&'a Uuid, &'a Finding)>,
+    remaining_bytes: &mut usize,
+) -> Vec<StatusMessage> {
     let mut remarks: BTreeMap<&Finding, BTreeSet<Uuid>> = BTreeMap::new();
-    for (id, finding) in found {
-        let is_said = remarks.contains_key(finding);
-        let bytes = if is_said { ID_BYTES } else { ID_BYTES + REMARK_BYTES + finding.message.len() };
-        *room = room.saturating_sub(bytes);
-        if *room == 0 {
+    for (id, finding) in findings {
+        let has_remark = remarks.contains_key(finding);
+        let bytes = if has_remark { ID_BYTES } else { ID_BYTES + REMARK_BYTES + finding.message.len() };
+        *remaining_bytes = remaining_bytes.saturating_sub(bytes);
+        if *remaining_bytes == 0 {
             break;
         }
         remarks.entry(finding).or_default().insert(*id);
     }
     let remark = |(finding, ids): (&Finding, BTreeSet<Uuid>)| {
         let Finding { gets_traffic, is_down, is_barred, message } = finding.clone();
-        Remark { gets_traffic, is_down, is_barred, message, ids }
+        StatusMessage { gets_traffic, is_down, is_barred, message, ids }
     };
     remarks.into_iter().map(remark).collect()
 }
 
-/// What there is to say of a member, unless all is well or it is as its record wants it.
-fn finding(report: &Report<'_, Target>, is_checked: bool) -> Option<(Uuid, Finding)> {
-    let is_well = match report.state {
+/// Returns the finding for a member, or `None` if it is healthy or deliberately drained or disabled.
+fn member_finding(report: &Report<'_, Target>, is_checked: bool) -> Option<(Uuid, Finding)> {
+    let is_healthy = match report.state {
         State::Drained | State::Disabled => true,
         State::Up => report.is_in_turn,
         State::Unchecked => report.is_in_turn && !is_checked,
         State::Down | State::Ejected => false,
     };
-    (!is_well).then(|| {
-        let message = cut(report.to_string());
+    (!is_healthy).then(|| {
+        let message = truncate_message(report.to_string());
         let is_down = matches!(report.state, State::Down | State::Ejected);
         let finding = Finding { gets_traffic: report.is_in_turn, is_down, is_barred: false, message };
         (Uuid::from_u128(report.member.id), finding)
     })
 }
 
-fn cut(text: String) -> String {
+fn truncate_message(text: String) -> String {
     match text.char_indices().nth(MESSAGE_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
@@ -299,11 +326,12 @@ mod tests {
         plan::examples,
     };
 
-    /// A plan of one pool with two members, which are checked.
+    /// A plan with one pool, which has a health monitor and two members.
     fn plan() -> (Plan, Arc<Pool>) {
-        let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
-        wanted.balancers.insert(balancer, examples::balancer());
+        let balancer = Uuid::now_v7();
+        let pool = Uuid::now_v7();
+        let mut desired = DesiredState { version: Version(7), ..DesiredState::default() };
+        desired.balancers.insert(balancer, examples::balancer());
         let check = CheckRecord::Tcp;
         let monitor = MonitorRecord {
             interval_ms: 1_000,
@@ -311,34 +339,35 @@ mod tests {
             rise: 1,
             fall: 1,
             check,
-            about: Default::default(),
+            common: Default::default(),
         };
         let record = PoolRecord { monitor: Some(monitor), ..examples::pool(balancer) };
-        wanted.put(&keys::object(Kind::Pool, "shop", pool), &metadata_store::encode(&record).unwrap());
+        desired.put(&keys::object(Kind::Pool, "shop", pool), &metadata_store::encode(&record).unwrap());
         for address in ["10.0.0.5:80", "10.0.0.6:80"] {
             let key = keys::member("shop", pool, address.parse().unwrap());
-            wanted.put(&key, &metadata_store::encode(&examples::member()).unwrap());
+            desired.put(&key, &metadata_store::encode(&examples::member()).unwrap());
         }
-        let plan = Plan::default().next(&wanted);
+        let plan = Plan::default().next(&desired);
         let pool = Arc::clone(&plan.pools[&pool]);
         (plan, pool)
     }
 
     #[test]
-    fn machine_tells_of_what_is_not_well_and_only_when_it_changes() {
-        let ((plan, pool), reports) = (plan(), Reports::default());
-        let mut news = reports.subscribe();
+    fn reports_only_unhealthy_members_and_only_changes() {
+        let (plan, pool) = plan();
+        let reports = Reports::default();
+        let mut updates = reports.subscribe();
         let mut checker = Checker::new(Duration::ZERO, Arc::clone(&pool.members), 7);
         let due = checker.step(Duration::from_secs(1));
         checker.checked(due[0].id, Err("connection refused".to_owned()));
         checker.checked(due[1].id, Ok(()));
         checker.step(Duration::from_millis(1_001));
-        reports.works_by(&plan);
-        reports.pool(&pool, checker.reports());
-        assert!(news.has_changed().unwrap());
-        let record = news.borrow_and_update().record();
+        reports.set_applied_plan(&plan);
+        reports.set_member_health(&pool, checker.reports());
+        assert!(updates.has_changed().unwrap());
+        let record = updates.borrow_and_update().record();
         let ids = BTreeSet::from([Uuid::from_u128(due[0].id)]);
-        let remark = Remark {
+        let remark = StatusMessage {
             gets_traffic: false,
             is_down: true,
             is_barred: false,
@@ -346,26 +375,27 @@ mod tests {
             ids,
         };
         assert_eq!((record.version, record.members, record.is_partial), (Version(7), vec![remark], false));
-        reports.pool(&pool, checker.reports());
-        assert!(!news.has_changed().unwrap());
-        reports.works_by(&Plan::default());
-        assert!(news.borrow_and_update().record().members.is_empty());
+        reports.set_member_health(&pool, checker.reports());
+        assert!(!updates.has_changed().unwrap());
+        reports.set_applied_plan(&Plan::default());
+        assert!(updates.borrow_and_update().record().members.is_empty());
     }
 
     #[test]
-    fn listener_is_told_of_while_it_fails() {
-        let (reports, id) = (Reports::default(), Uuid::now_v7());
-        let news = reports.subscribe();
-        reports.listener(id, Some("é".repeat(500)));
-        assert_eq!(news.borrow().record().listeners[0].message.chars().count(), MESSAGE_CHARS_MAX + 1);
-        reports.listener(id, None);
-        assert!(news.borrow().record().listeners.is_empty());
-    }
-
-    #[test]
-    fn what_is_said_of_thousands_fits_into_a_record() {
+    fn listener_failure_is_truncated_and_cleared() {
         let reports = Reports::default();
-        let news = reports.subscribe();
+        let id = Uuid::now_v7();
+        let updates = reports.subscribe();
+        reports.set_listener_failure(id, Some("é".repeat(500)));
+        assert_eq!(updates.borrow().record().listeners[0].message.chars().count(), MESSAGE_CHARS_MAX + 1);
+        reports.set_listener_failure(id, None);
+        assert!(updates.borrow().record().listeners.is_empty());
+    }
+
+    #[test]
+    fn thousands_of_findings_fit_in_one_record() {
+        let reports = Reports::default();
+        let updates = reports.subscribe();
         for (count, is_partial) in [(10_000, false), (30_000, true)] {
             let listeners = (0..count).map(|number| {
                 let finding = Finding {
@@ -376,8 +406,8 @@ mod tests {
                 };
                 (Uuid::from_u128(number), finding)
             });
-            reports.0.send_modify(|seen| seen.listeners = listeners.collect());
-            let record = news.borrow().record();
+            reports.0.send_modify(|status| status.listeners = listeners.collect());
+            let record = updates.borrow().record();
             assert_eq!((record.listeners.len(), record.is_partial), (1, is_partial));
             assert!(metadata_store::encode(&record).unwrap().len() < 1 << 20);
         }

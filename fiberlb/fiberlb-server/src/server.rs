@@ -1,4 +1,4 @@
-//! The server process: what is opened, what is started, and in which order.
+//! Configuration checks and startup sequence of the server process.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -14,10 +14,10 @@ use fiberlb_proto::{
 };
 use metadata_store::ConfigIssue;
 use photon_projects::{Projects, keystone::Keystone};
-use photon_registry::{About, Verdicts};
+use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
-    config::{check_address, check_folder},
+    config::{check_address, check_writable_dir},
     feature_level::PROJECT_ISOLATION,
 };
 
@@ -27,7 +27,7 @@ use crate::{
     addresses,
     api::{
         Api,
-        octavia::{OFFERS, Octavia},
+        octavia::{CATALOG_ENTRIES, Octavia},
         traffic::TrafficApi,
     },
     certificates::Vault,
@@ -37,7 +37,7 @@ use crate::{
     editor::Editor,
     informer::Informer,
     kernel,
-    machines::Machines,
+    machines::NodeCache,
     metadata::{NAMESPACE, ServiceStore, backends, keys},
     node_access,
     plan::Plan,
@@ -58,13 +58,13 @@ impl Service for FiberLb {
 
     fn validate(config: &Config) -> Result<(), ConfigError> {
         config.check()?;
-        config.metadata.validate().map_err(of_metadata)
+        config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         if let Some(node) = &config.node {
-            node.machine()?;
-            check_folder("data_dir", &config.data_dir)?;
+            node.node_name()?;
+            check_writable_dir("data_dir", &config.data_dir)?;
         }
         if let Some(bgp) = &config.bgp {
             bgp.neighbors()?;
@@ -72,12 +72,12 @@ impl Service for FiberLb {
         if let Some(octavia) = &config.octavia {
             check_address("octavia.listen", octavia.listen)?;
         }
-        if let Some(folder) = &config.metadata.data_dir {
-            check_folder("metadata.data_dir", folder)?;
+        if let Some(dir) = &config.metadata.data_dir {
+            check_writable_dir("metadata.data_dir", dir)?;
         }
-        config.metadata.examine().map_err(of_metadata)?;
+        config.metadata.examine().map_err(metadata_config_error)?;
         Vault::read(config.sealing_keys_file.as_deref())?;
-        config.acme.as_ref().map_or(Ok(()), AcmeConfig::examine)?;
+        config.acme.as_ref().map_or(Ok(()), AcmeConfig::check_files)?;
         Ok(Vec::new())
     }
 
@@ -87,47 +87,53 @@ impl Service for FiberLb {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let port = match &config.octavia {
-            Some(octavia) => Some(open_port(octavia, &context).await?),
+            Some(octavia) => Some(bind_octavia_port(octavia, &context).await?),
             None => None,
         };
         let store = ServiceStore::default();
         let vault = Arc::new(Vault::read(config.sealing_keys_file.as_deref())?);
         let cloud = Cloud::new(&config, &context)?;
         let node = config.node.as_ref();
-        let board = node.map(|node| balance(node, &config, &store, &vault, &cloud, &context)).transpose()?;
+        let data_plane =
+            node.map(|node| start_data_plane(node, &config, &store, &vault, &cloud, &context)).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
-        photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
+        photon_registry::announce(
+            &config.registry,
+            ServiceInfo::control_api(Self::NAME, &context),
+            &context,
+        )?;
         let verdicts = Verdicts::follow(&config.registry, Self::NAME, &context)?;
-        let machines = Machines::follow(&store, verdicts);
+        let nodes = NodeCache::start(&store, verdicts);
         let editor = Editor::new(store, config.reserved_ports)
-            .sealing_in(vault)
-            .in_cloud(cloud)
+            .with_vault(vault)
+            .with_cloud(cloud)
             .with_isolation(projects.clone(), context.feature_gate(PROJECT_ISOLATION));
-        if let Some((board, traffic)) = &board {
-            stats::expose(board, &machines, &context);
+        if let Some((scoreboard, traffic)) = &data_plane {
+            stats::spawn_exporter(scoreboard, &nodes, &context);
             Reconciler {
                 node: traffic.node.clone(),
                 plans: traffic.plans.clone(),
                 editor: editor.clone(),
                 projects: projects.clone(),
-                machines: machines.clone(),
+                nodes: nodes.clone(),
             }
             .start(&context);
         }
-        let editor = acme::start(config.acme, editor, &machines, &context)?;
-        let api = Api { editor, machines, projects: projects.clone() };
+        let editor = acme::start(config.acme, editor, &nodes, &context)?;
+        let api = Api { editor, nodes, projects: projects.clone() };
         let projects = Arc::new(projects);
-        let octavia = port.map(|port| (port, octavia(&api, Arc::clone(&projects), &context)));
+        let octavia = port.map(|port| (port, octavia_server(&api, Arc::clone(&projects), &context)));
         let traffic = TrafficApi {
             api: api.clone(),
-            local: board.map(|(_, traffic)| traffic),
+            local: data_plane.map(|(_, traffic)| traffic),
             context: context.clone(),
         };
-        let started = Started::new(grpc(api, traffic, config.server.message_size_max())).tokens(projects);
+        let started =
+            Started::new(grpc_server(api, traffic, config.server.message_size_max())).tokens(projects);
         Ok(match octavia {
             Some((port, octavia)) => started.open(port, octavia),
             None => started,
@@ -135,12 +141,12 @@ impl Service for FiberLb {
     }
 }
 
-fn of_metadata(issue: ConfigIssue) -> ConfigError {
+fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
     ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
-/// Starts the machine's part: what follows the records, what balances load by them, and what tells how that goes.
-fn balance(
+/// Starts the data plane: the informer that watches the records, the workers, and status reporting.
+fn start_data_plane(
     node: &NodeConfig,
     config: &Config,
     store: &ServiceStore,
@@ -148,26 +154,30 @@ fn balance(
     cloud: &Cloud,
     context: &Context,
 ) -> Result<(Scoreboard, NodeTraffic), StartError> {
-    let (name, reports) = (node.machine()?, Reports::default());
-    let (first, condition) = (Plan::opening_by(Arc::clone(vault)), context.health.condition("balancers"));
-    let (feed, plans) = Informer::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
+    let name = node.node_name()?;
+    let reports = Reports::default();
+    let initial_plan = Plan::initial(Arc::clone(vault));
+    let condition = context.health.condition("balancers");
+    let (informer, plans) =
+        Informer::new(store.clone(), keys::PREFIX, &config.data_dir, initial_plan, condition)?;
     let kernel_plans = plans.clone();
     let closing = addresses::start(&name, config, plans.clone(), &reports, context)?;
-    let drain = config.server.drain_timeout();
+    let drain_timeout = config.server.drain_timeout();
     // The next process cannot open an embedded database until this one exits.
     if config.metadata.data_dir.is_none() {
         context.takeover.extend_drain(Duration::from_millis(config.reload_drain_timeout_ms));
     }
     let logs = LogFiles::new(&config.data_dir, config.access_log_bytes_max);
     let queue = LogQueue::start(logs.clone(), context);
-    let board = workers::start(node, &queue, plans.clone(), reports.clone(), (closing, drain), context)?;
-    kernel::start(&name, kernel_plans, &reports, &board, context);
-    let feed = feed.pass_on(&context.takeover);
-    context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
+    let scoreboard =
+        workers::start(node, &queue, plans.clone(), reports.clone(), (closing, drain_timeout), context)?;
+    kernel::start(&name, kernel_plans, &reports, &scoreboard, context);
+    let informer = informer.with_takeover(&context.takeover);
+    context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
     node_access::start(&name, plans.clone(), &reports, cloud, context);
-    stats::tell(&name, &board, store, context);
-    reports.tell(
-        (&name, config.registry.machine()),
+    stats::spawn_reporter(&name, &scoreboard, store, context);
+    reports.spawn_publisher(
+        (&name, config.registry.node_name()),
         config.server.listen.ip(),
         api_url(config, context),
         store,
@@ -175,7 +185,7 @@ fn balance(
     );
     let traffic = NodeTraffic { node: name, plans, logs, takeover: context.takeover.clone() };
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(traffic.clone())));
-    Ok((board, traffic))
+    Ok((scoreboard, traffic))
 }
 
 /// Where other nodes reach this process's control API.
@@ -183,28 +193,36 @@ fn api_url(config: &Config, context: &Context) -> String {
     if !config.registry.address.is_empty() {
         return config.registry.address.clone();
     }
-    let (scheme, bound) = (if context.tls.is_some() { "https" } else { "http" }, context.grpc.ip());
-    let ip =
-        if bound.is_unspecified() { photon_addresses::default_route::find().unwrap_or(bound) } else { bound };
+    let scheme = if context.tls.is_some() { "https" } else { "http" };
+    let bound_ip = context.grpc.ip();
+    let ip = if bound_ip.is_unspecified() {
+        photon_addresses::default_route::find().unwrap_or(bound_ip)
+    } else {
+        bound_ip
+    };
     format!("{scheme}://{}", SocketAddr::new(ip, context.grpc.port()))
 }
 
-/// Opens the port of Octavia's API.
-async fn open_port(config: &OctaviaConfig, context: &Context) -> Result<OpenPort, StartError> {
-    let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
-    let tls = config.tls.unwrap_or(usual);
+/// Binds the port of the Octavia API.
+async fn bind_octavia_port(config: &OctaviaConfig, context: &Context) -> Result<OpenPort, StartError> {
+    let default_tls = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
+    let tls = config.tls.unwrap_or(default_tls);
     let port = OpenPort::bind("octavia.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
     port.with_tls_at("octavia.tls_listen", config.tls_listen, context).await
 }
 
-/// Octavia's API, with the login that its clients need.
-fn octavia(api: &Api, projects: Arc<Projects>, context: &Context) -> GrpcServer {
-    let known = projects.as_ref().clone();
-    let keystone = Keystone::new(context.authenticator.clone().with(Some(projects)), known, &OFFERS);
+/// Builds the Octavia API, with the Keystone endpoints that its clients log in to.
+fn octavia_server(api: &Api, projects: Arc<Projects>, context: &Context) -> GrpcServer {
+    let keystone_projects = projects.as_ref().clone();
+    let keystone = Keystone::new(
+        context.authenticator.clone().with(Some(projects)),
+        keystone_projects,
+        &CATALOG_ENTRIES,
+    );
     GrpcServer::new().http(Octavia::new(api, keystone).routes(), &[])
 }
 
-fn grpc(api: Api, traffic: TrafficApi, message_bytes_max: usize) -> GrpcServer {
+fn grpc_server(api: Api, traffic: TrafficApi, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)

@@ -1,7 +1,8 @@
 //! Validates requests from every API and converts them to records. Pure.
 //!
-//! Each function takes the record that there is, or none for a new one; what is not asked for stays as it is, or gets its default. What is
-//! not people's to say (ids, whose something is, when it was changed) is filled in by [`crate::editor`].
+//! Each function takes the current record, or `None` on creation. Fields that the request omits keep their
+//! value or get their default. [`crate::editor`] fills in the server-managed fields: IDs, ownership and
+//! timestamps.
 
 mod acme;
 mod certificate;
@@ -26,8 +27,8 @@ pub(crate) use self::{
     certificate::certificate,
     member::{member, new_member},
     policy::{policy, weights},
-    streams::ensure_fits,
-    tls::{client_tls, member_tls, needless_tls},
+    streams::ensure_compatible,
+    tls::{client_tls, first_https_only_field, member_tls},
 };
 use crate::{
     config::Ports,
@@ -43,7 +44,7 @@ const TEXT_BYTES_MAX: usize = 255;
 /// A year, as in Octavia.
 const TIMEOUT_MS: RangeInclusive<u64> = 1..=365 * 24 * 3_600 * 1_000;
 
-/// A value that is never accepted.
+/// A request field with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {found} is not accepted; accepted: {accepted}")]
 pub(crate) struct Invalid {
@@ -52,12 +53,12 @@ pub(crate) struct Invalid {
     accepted: String,
 }
 
-/// How far somebody's load balancers reach. Those of projects do not get at what the machines keep for themselves.
+/// The ports and addresses that the caller may use. Only operators may use those that belong to the nodes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reach<'a> {
+pub(crate) struct Privileges<'a> {
     pub(crate) is_operator: bool,
-    /// Where only an operator may listen.
-    pub(crate) reserved: &'a [Ports],
+    /// The ports on which only operators may create listeners.
+    pub(crate) reserved_ports: &'a [Ports],
 }
 
 impl Invalid {
@@ -65,24 +66,25 @@ impl Invalid {
         Self { field: field.to_owned(), found: found.to_string(), accepted: accepted.into() }
     }
 
-    /// The value was in one of several things of the same request.
-    pub(crate) fn within(self, list: &str, index: usize) -> Self {
+    /// Prefixes the field name with its position in a list, as in `rules[0].value`.
+    pub(crate) fn in_list(self, list: &str, index: usize) -> Self {
         Self { field: format!("{list}[{index}].{}", self.field), ..self }
     }
 }
 
-impl Reach<'_> {
-    fn listen(&self, port: u16) -> Result<(), Invalid> {
-        if self.is_operator || !self.reserved.iter().any(|ports| ports.contains(port)) {
+impl Privileges<'_> {
+    fn check_listener_port(&self, port: u16) -> Result<(), Invalid> {
+        if self.is_operator || !self.reserved_ports.iter().any(|ports| ports.contains(port)) {
             return Ok(());
         }
-        let reserved: Vec<String> = self.reserved.iter().map(ToString::to_string).collect();
+        let reserved: Vec<String> = self.reserved_ports.iter().map(ToString::to_string).collect();
         let accepted = format!("1 to 65535, except the reserved ports {}", reserved.join(", "));
         Err(Invalid::new("protocol_port", port, accepted))
     }
 
-    /// An address of a load balancer's own. Whoever could take any would get what clients send to a machine, or to other projects.
-    fn own(&self, address: Option<IpAddr>) -> Result<(), Invalid> {
+    /// Only operators may choose a VIP, because an arbitrary one could capture the traffic of a node or of
+    /// another project.
+    fn check_vip(&self, address: Option<IpAddr>) -> Result<(), Invalid> {
         match address {
             Some(address) if !self.is_operator => {
                 let accepted = "no value (all nodes); only operators may choose an address";
@@ -92,14 +94,14 @@ impl Reach<'_> {
         }
     }
 
-    /// The address of a member, or where one is checked.
-    pub(crate) fn send(&self, field: &str, text: &str) -> Result<IpAddr, Invalid> {
-        let address = address(field, text)?;
-        let is_machine = match address {
+    /// Parses a member or monitor address. Only operators may use loopback and link-local addresses.
+    pub(crate) fn parse_member_address(&self, field: &str, text: &str) -> Result<IpAddr, Invalid> {
+        let address = parse_unicast(field, text)?;
+        let is_node_local = match address {
             IpAddr::V4(address) => address.is_loopback() || address.is_link_local(),
             IpAddr::V6(address) => address.is_loopback() || address.is_unicast_link_local(),
         };
-        if is_machine && !self.is_operator {
+        if is_node_local && !self.is_operator {
             let accepted = "an address that is not loopback or link-local; those are for operators";
             return Err(Invalid::new(field, address, accepted));
         }
@@ -107,34 +109,41 @@ impl Reach<'_> {
     }
 }
 
-/// A load balancer.
+/// Validates a load balancer spec and merges it into the current record.
 pub(crate) fn balancer(
     spec: &LoadBalancerSpec,
-    before: Option<BalancerRecord>,
-    reach: Reach<'_>,
+    current: Option<BalancerRecord>,
+    privileges: Privileges<'_>,
 ) -> Result<BalancerRecord, Invalid> {
-    let wanted =
-        spec.vip_address.as_deref().map(|text| optional("vip_address", text, address)).transpose()?;
-    let before = match before {
-        Some(before) => {
-            fixed("vip_address", wanted.map(shown), shown(before.client_address()))?;
-            fixed("vip_subnet", Some(spec.vip_subnet.as_str()), "")?;
+    let requested = spec
+        .vip_address
+        .as_deref()
+        .map(|text| parse_optional("vip_address", text, parse_unicast))
+        .transpose()?;
+    let current = match current {
+        Some(current) => {
+            ensure_unchanged(
+                "vip_address",
+                requested.map(address_or_empty),
+                address_or_empty(current.client_address()),
+            )?;
+            ensure_unchanged("vip_subnet", Some(spec.vip_subnet.as_str()), "")?;
             if !spec.address_pool.is_empty() {
                 let found = quoted(&spec.address_pool);
                 return Err(Invalid::new("address_pool", found, "no value: the address cannot be changed"));
             }
-            only_at_first("listeners", &spec.listeners)?;
-            only_at_first("pools", &spec.pools)?;
-            only_at_first("certificates", &spec.certificates)?;
-            before
+            reject_on_update("listeners", &spec.listeners)?;
+            reject_on_update("pools", &spec.pools)?;
+            reject_on_update("certificates", &spec.certificates)?;
+            current
         }
         None => {
-            reach.own(wanted.flatten())?;
+            privileges.check_vip(requested.flatten())?;
             BalancerRecord {
                 name: String::new(),
                 description: String::new(),
                 is_enabled: true,
-                address: wanted.flatten(),
+                address: requested.flatten(),
                 vip: None,
                 dns_name: String::new(),
                 stamp: Stamp::default(),
@@ -143,65 +152,68 @@ pub(crate) fn balancer(
         }
     };
     Ok(BalancerRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
-        notes: notes::notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
+        notes: notes::notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
-/// A listener. Its pool and its certificates are named, and so have to be looked up.
+/// Validates a listener spec and merges it into the current record. The caller resolves the names of its pool
+/// and certificates.
 pub(crate) fn listener(
     spec: &ListenerSpec,
-    before: Option<ListenerRecord>,
-    reach: Reach<'_>,
+    current: Option<ListenerRecord>,
+    privileges: Privileges<'_>,
 ) -> Result<ListenerRecord, Invalid> {
-    let protocol = certificate::protocol(spec.protocol, before.as_ref().map(|before| before.protocol))?;
-    let wanted = spec.protocol_port.map(|found| port("protocol_port", found)).transpose()?;
-    let before = match before {
-        Some(before) => {
-            fixed("protocol_port", wanted, before.port)?;
-            only_at_first("policies", &spec.policies)?;
-            before
+    let protocol =
+        certificate::listener_protocol(spec.protocol, current.as_ref().map(|current| current.protocol))?;
+    let requested = spec.protocol_port.map(|found| port("protocol_port", found)).transpose()?;
+    let current = match current {
+        Some(current) => {
+            ensure_unchanged("protocol_port", requested, current.port)?;
+            reject_on_update("policies", &spec.policies)?;
+            current
         }
         None => new_listener(
-            wanted.ok_or_else(|| Invalid::new("protocol_port", "nothing", "1 to 65535"))?,
-            reach,
+            requested.ok_or_else(|| Invalid::new("protocol_port", "nothing", "1 to 65535"))?,
+            privileges,
         )?,
     };
-    let timeout = |field, wanted: Option<u64>, before| in_range(field, wanted.unwrap_or(before), TIMEOUT_MS);
+    let timeout =
+        |field, requested: Option<u64>, current| in_range(field, requested.unwrap_or(current), TIMEOUT_MS);
     Ok(ListenerRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
-        notes: notes::notes(spec.notes.as_ref(), before.notes)?,
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
+        notes: notes::notes(spec.notes.as_ref(), current.notes)?,
         protocol,
-        connections_max: spec.connection_limit.unwrap_or(before.connections_max),
+        connections_max: spec.connection_limit.unwrap_or(current.connections_max),
         client_data_timeout_ms: timeout(
             "timeout_client_data_ms",
             spec.timeout_client_data_ms,
-            before.client_data_timeout_ms,
+            current.client_data_timeout_ms,
         )?,
         member_connect_timeout_ms: timeout(
             "timeout_member_connect_ms",
             spec.timeout_member_connect_ms,
-            before.member_connect_timeout_ms,
+            current.member_connect_timeout_ms,
         )?,
         member_data_timeout_ms: timeout(
             "timeout_member_data_ms",
             spec.timeout_member_data_ms,
-            before.member_data_timeout_ms,
+            current.member_data_timeout_ms,
         )?,
-        handling: handling::handling(spec, protocol, before.handling)?,
-        proxies: streams::proxies(spec.proxy_protocol_from.as_ref(), protocol, before.proxies)?,
-        kernel_path: packets::kernel_path(spec.kernel_path, protocol, before.kernel_path, reach)?,
-        ..before
+        handling: handling::handling(spec, protocol, current.handling)?,
+        proxies: streams::proxy_sources(spec.proxy_protocol_from.as_ref(), protocol, current.proxies)?,
+        kernel_path: packets::kernel_path(spec.kernel_path, protocol, current.kernel_path, privileges)?,
+        ..current
     })
 }
 
-fn new_listener(port: u16, reach: Reach<'_>) -> Result<ListenerRecord, Invalid> {
-    reach.listen(port)?;
+fn new_listener(port: u16, privileges: Privileges<'_>) -> Result<ListenerRecord, Invalid> {
+    privileges.check_listener_port(port)?;
     Ok(ListenerRecord {
         balancer: Uuid::nil(),
         name: String::new(),
@@ -223,19 +235,19 @@ fn new_listener(port: u16, reach: Reach<'_>) -> Result<ListenerRecord, Invalid> 
     })
 }
 
-/// A pool, without its members.
-pub(crate) fn pool(spec: &PoolSpec, before: Option<PoolRecord>) -> Result<PoolRecord, Invalid> {
-    let protocol = protocol::of_pool(spec.protocol, before.as_ref().map(|before| before.protocol))?;
-    if before.is_some() {
-        only_at_first("members", &spec.members)?;
+/// Validates a pool spec, except its members, and merges it into the current record.
+pub(crate) fn pool(spec: &PoolSpec, current: Option<PoolRecord>) -> Result<PoolRecord, Invalid> {
+    let protocol = protocol::pool_protocol(spec.protocol, current.as_ref().map(|current| current.protocol))?;
+    if current.is_some() {
+        reject_on_update("members", &spec.members)?;
     }
-    let before = before.unwrap_or_else(|| PoolRecord {
+    let current = current.unwrap_or_else(|| PoolRecord {
         balancer: Uuid::nil(),
         name: String::new(),
         description: String::new(),
         is_enabled: true,
         protocol,
-        algorithm: streams::usual_algorithm(protocol),
+        algorithm: streams::default_algorithm(protocol),
         monitor: None,
         persistence: None,
         proxy: None,
@@ -248,29 +260,29 @@ pub(crate) fn pool(spec: &PoolSpec, before: Option<PoolRecord>) -> Result<PoolRe
         notes: Notes::default(),
     });
     Ok(PoolRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
-        notes: notes::notes(spec.notes.as_ref(), before.notes)?,
-        algorithm: algorithm(spec.lb_algorithm, before.algorithm)?,
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
+        notes: notes::notes(spec.notes.as_ref(), current.notes)?,
+        algorithm: algorithm(spec.lb_algorithm, current.algorithm)?,
         monitor: match &spec.health_monitor {
-            Some(spec) => monitor::monitor(spec, protocol, before.monitor)?,
-            None => before.monitor,
+            Some(spec) => monitor::monitor(spec, protocol, current.monitor)?,
+            None => current.monitor,
         },
         persistence: match &spec.session_persistence {
             Some(spec) => handling::persistence(spec, protocol)?,
-            None => before.persistence,
+            None => current.persistence,
         },
-        fail_closed: spec.fail_open.map_or(before.fail_closed, |is_open| !is_open),
-        close_on_down: spec.close_on_down.unwrap_or(before.close_on_down),
-        proxy: streams::introduction(spec, protocol, before.proxy)?,
-        ..before
+        fail_closed: spec.fail_open.map_or(current.fail_closed, |is_open| !is_open),
+        close_on_down: spec.close_on_down.unwrap_or(current.close_on_down),
+        proxy: streams::proxy_version(spec, protocol, current.proxy)?,
+        ..current
     })
 }
 
-fn algorithm(wanted: i32, before: Algorithm) -> Result<Algorithm, Invalid> {
-    Ok(match LbAlgorithm::try_from(wanted) {
-        Ok(LbAlgorithm::Unspecified) => before,
+fn algorithm(requested: i32, current: Algorithm) -> Result<Algorithm, Invalid> {
+    Ok(match LbAlgorithm::try_from(requested) {
+        Ok(LbAlgorithm::Unspecified) => current,
         Ok(LbAlgorithm::RoundRobin) => Algorithm::RoundRobin,
         Ok(LbAlgorithm::LeastConnections) => Algorithm::LeastConnections,
         Ok(LbAlgorithm::SourceIp) => Algorithm::SourceIp,
@@ -278,33 +290,33 @@ fn algorithm(wanted: i32, before: Algorithm) -> Result<Algorithm, Invalid> {
         Ok(LbAlgorithm::TwoRandom) => Algorithm::TwoRandom,
         Err(_unknown) => {
             let accepted = "ROUND_ROBIN, LEAST_CONNECTIONS, SOURCE_IP, SOURCE_IP_PORT or TWO_RANDOM";
-            return Err(Invalid::new("lb_algorithm", wanted, accepted));
+            return Err(Invalid::new("lb_algorithm", requested, accepted));
         }
     })
 }
 
-/// An address of one machine.
-fn address(field: &str, text: &str) -> Result<IpAddr, Invalid> {
-    let is_one = |address: &IpAddr| match address {
+/// Parses a unicast IP address.
+fn parse_unicast(field: &str, text: &str) -> Result<IpAddr, Invalid> {
+    let is_unicast = |address: &IpAddr| match address {
         IpAddr::V4(address) => {
             !address.is_unspecified() && !address.is_multicast() && !address.is_broadcast()
         }
         IpAddr::V6(address) => !address.is_unspecified() && !address.is_multicast(),
     };
-    let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_one);
+    let address = text.parse().ok().map(|address: IpAddr| address.to_canonical()).filter(is_unicast);
     address.ok_or_else(|| Invalid::new(field, quoted(text), "a unicast IP address, such as 10.0.0.5"))
 }
 
-/// `None` for an empty text.
-fn optional<T>(
+/// Parses `text`, or returns `None` if it is empty.
+fn parse_optional<T>(
     field: &str,
     text: &str,
-    read: impl Fn(&str, &str) -> Result<T, Invalid>,
+    parse: impl Fn(&str, &str) -> Result<T, Invalid>,
 ) -> Result<Option<T>, Invalid> {
-    if text.is_empty() { Ok(None) } else { read(field, text).map(Some) }
+    if text.is_empty() { Ok(None) } else { parse(field, text).map(Some) }
 }
 
-fn shown(address: Option<IpAddr>) -> String {
+fn address_or_empty(address: Option<IpAddr>) -> String {
     address.map(|address| address.to_string()).unwrap_or_default()
 }
 
@@ -313,26 +325,27 @@ pub(crate) fn port(field: &str, found: u32) -> Result<u16, Invalid> {
     port.ok_or_else(|| Invalid::new(field, found, "1 to 65535"))
 }
 
-/// What requests may name something by. One that reads as an id would never be found.
-fn name(wanted: Option<&str>, before: String) -> Result<String, Invalid> {
-    match wanted {
-        Some(wanted) if Uuid::try_parse(wanted).is_ok() => {
-            Err(Invalid::new("name", quoted(wanted), "a name that does not look like an id"))
+/// Validates a resource name. Requests refer to resources by name or ID, so a name that parses as a UUID
+/// could never be looked up.
+fn validate_name(requested: Option<&str>, current: String) -> Result<String, Invalid> {
+    match requested {
+        Some(requested) if Uuid::try_parse(requested).is_ok() => {
+            Err(Invalid::new("name", quoted(requested), "a name that does not look like an id"))
         }
-        _ => text("name", wanted, before),
+        _ => validate_text("name", requested, current),
     }
 }
 
-fn text(field: &str, wanted: Option<&str>, before: String) -> Result<String, Invalid> {
-    let Some(wanted) = wanted else { return Ok(before) };
-    if wanted.len() > TEXT_BYTES_MAX || wanted.contains(char::is_control) {
+fn validate_text(field: &str, requested: Option<&str>, current: String) -> Result<String, Invalid> {
+    let Some(requested) = requested else { return Ok(current) };
+    if requested.len() > TEXT_BYTES_MAX || requested.contains(char::is_control) {
         let accepted = format!("at most {TEXT_BYTES_MAX} bytes, without control characters");
-        return Err(Invalid::new(field, quoted(wanted), accepted));
+        return Err(Invalid::new(field, quoted(requested), accepted));
     }
-    Ok(wanted.to_owned())
+    Ok(requested.to_owned())
 }
 
-/// A text as an error shows it: a long one by its length.
+/// Quotes a value for an error message, or gives its length if it is too long.
 pub(crate) fn quoted(text: &str) -> String {
     if text.len() > TEXT_BYTES_MAX {
         format!("a string of {} bytes", text.len())
@@ -352,18 +365,22 @@ fn in_range<T: PartialOrd + Copy + fmt::Display>(
     }
 }
 
-/// What cannot be changed may be told again as it is.
-fn fixed<T: PartialEq + fmt::Debug>(field: &str, wanted: Option<T>, now: T) -> Result<(), Invalid> {
-    match wanted {
-        Some(wanted) if wanted != now => {
-            let accepted = format!("{now:?}; it cannot be changed");
-            Err(Invalid::new(field, format!("{wanted:?}"), accepted))
+/// Rejects a change to an immutable field. Repeating its current value is allowed.
+fn ensure_unchanged<T: PartialEq + fmt::Debug>(
+    field: &str,
+    requested: Option<T>,
+    current: T,
+) -> Result<(), Invalid> {
+    match requested {
+        Some(requested) if requested != current => {
+            let accepted = format!("{current:?}; it cannot be changed");
+            Err(Invalid::new(field, format!("{requested:?}"), accepted))
         }
         _ => Ok(()),
     }
 }
 
-fn only_at_first<T>(field: &str, found: &[T]) -> Result<(), Invalid> {
+fn reject_on_update<T>(field: &str, found: &[T]) -> Result<(), Invalid> {
     match found.len() {
         0 => Ok(()),
         found => Err(Invalid::new(

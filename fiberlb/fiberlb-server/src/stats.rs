@@ -1,12 +1,15 @@
 //! Listener statistics, aggregated over all nodes.
 //!
-//! Each machine adds what it counts to records of its own. [`tell`] decides when, and `ledger` what; [`sums`] puts all machines together.
-//! Listeners of metrics are answered from there as well: `exposed` is what a plan has for them, `exporter` who answers.
+//! Each node adds its counters to its own records: `ledger` tracks the unsaved deltas, and [`spawn_reporter`]
+//! starts the task that writes them. [`sums`] totals the records of all nodes. Metrics listeners serve the
+//! same totals: `exports` holds their part of the plan, and `exporter` handles their requests.
 //!
 //! # Invariants
-//! - Sums never fall, whichever machine is asked, and whatever process or machine ends. So nobody answers by what is only in memory.
-//! - A machine writes every ten seconds at most, and only if something has passed. Thirty machines write three times a second, or less.
-//! - What a process had counted in its last seconds is lost if it is killed, and nothing else.
+//! - Totals never decrease, whichever node is queried and whichever process or node exits. They are therefore
+//!   computed only from stored records.
+//! - A node writes at most every ten seconds, and only after traffic. Thirty nodes cause at most three writes
+//!   per second.
+//! - A killed process loses only the counts of its last few seconds.
 
 mod exporter;
 mod exports;
@@ -20,14 +23,14 @@ use photon_runtime::errors::chain;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-pub(crate) use self::{exporter::expose, exports::Exports, reporter::tell};
-use crate::{metadata::keys, status::MachineRecords, workers::Sums};
+pub(crate) use self::{exporter::spawn_exporter, exports::Exports, reporter::spawn_reporter};
+use crate::{metadata::keys, status::NodeRecords, workers::Sums};
 
-/// A machine has as many records, each for a part of the listeners. So only those are written in which something has changed, and all together
-/// have room for tens of thousands of listeners.
-const PARTS: u8 = 16;
+/// The number of records per node. Sharding by listener means that only changed records are rewritten, and
+/// allows tens of thousands of listeners.
+const SHARDS: u8 = 16;
 
-/// What has passed at a part of the listeners on one machine. A name that is written here is read for ever.
+/// One node's counters for one shard of the listeners. The field names are part of the stored format.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct StatsRecord {
     listeners: BTreeMap<Uuid, Sums>,
@@ -38,59 +41,62 @@ impl Entity for StatsRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// The part that a listener belongs to, for ever.
-fn part(listener: Uuid) -> u8 {
+/// The shard of a listener. Stored records depend on this mapping, so it must not change.
+fn shard_of(listener: Uuid) -> u8 {
     // The last bits of an id are random.
-    listener.as_bytes()[15] % PARTS
+    listener.as_bytes()[15] % SHARDS
 }
 
 impl Sums {
-    fn with(self, other: Self, each: impl Fn(u64, u64) -> u64) -> Self {
+    fn zip_with(self, other: Self, combine: impl Fn(u64, u64) -> u64) -> Self {
         Self {
-            connections_open: each(self.connections_open, other.connections_open),
-            connections: each(self.connections, other.connections),
-            requests: each(self.requests, other.requests),
-            received_bytes: each(self.received_bytes, other.received_bytes),
-            sent_bytes: each(self.sent_bytes, other.sent_bytes),
-            failures: each(self.failures, other.failures),
-            answers: std::array::from_fn(|class| each(self.answers[class], other.answers[class])),
+            connections_open: combine(self.connections_open, other.connections_open),
+            connections: combine(self.connections, other.connections),
+            requests: combine(self.requests, other.requests),
+            received_bytes: combine(self.received_bytes, other.received_bytes),
+            sent_bytes: combine(self.sent_bytes, other.sent_bytes),
+            failures: combine(self.failures, other.failures),
+            answers: std::array::from_fn(|class| combine(self.answers[class], other.answers[class])),
         }
     }
 
-    /// Together with what has passed somewhere else.
+    /// Adds the counters of another node or listener.
     pub(crate) fn plus(self, other: Self) -> Self {
-        self.with(other, u64::saturating_add)
+        self.zip_with(other, u64::saturating_add)
     }
 
-    /// The same place after `more` has passed there.
-    fn after(self, more: Self) -> Self {
-        Self { connections_open: more.connections_open, ..self.plus(more) }
+    /// Adds `delta` to the counters, and takes the number of open connections from it.
+    fn with_delta(self, delta: Self) -> Self {
+        Self { connections_open: delta.connections_open, ..self.plus(delta) }
     }
 
-    /// What has passed since `before`. A listener that was turned off and on again is counted from 0.
-    fn since(self, before: Self) -> Self {
-        let is_less = self.with(before, |now, before| u64::from(now < before));
-        if (Self { connections_open: 0, ..is_less }) != Self::default() {
+    /// The delta since `previous`. If a counter has decreased, the listener was disabled and enabled again,
+    /// so the delta counts from 0.
+    fn delta_since(self, previous: Self) -> Self {
+        let decreased = self.zip_with(previous, |current, previous| u64::from(current < previous));
+        if (Self { connections_open: 0, ..decreased }) != Self::default() {
             return self;
         }
-        Self { connections_open: self.connections_open, ..self.with(before, u64::saturating_sub) }
+        Self { connections_open: self.connections_open, ..self.zip_with(previous, u64::saturating_sub) }
     }
 }
 
-/// What has passed at these listeners, by what all machines have written.
+/// Totals the stored counters of all nodes for `listeners`.
 ///
-/// Connections are only open on machines that live.
+/// Open connections are counted only for live nodes.
 pub(crate) fn sums(
     records: &Snapshot,
-    living: &MachineRecords,
+    live_nodes: &NodeRecords,
     listeners: &BTreeSet<Uuid>,
 ) -> BTreeMap<Uuid, Sums> {
     let mut sums: BTreeMap<Uuid, Sums> = listeners.iter().map(|id| (*id, Sums::default())).collect();
-    for part in listeners.iter().copied().map(part).collect::<BTreeSet<_>>() {
-        let prefix = keys::stats(part, "");
-        for found in records.under(&prefix) {
-            match found.decode() {
-                Ok(record) => add(&mut sums, record, living.contains_key(&found.key[prefix.len()..])),
+    for shard in listeners.iter().copied().map(shard_of).collect::<BTreeSet<_>>() {
+        let prefix = keys::stats(shard, "");
+        for entry in records.under(&prefix) {
+            match entry.decode() {
+                Ok(record) => {
+                    add_record(&mut sums, record, live_nodes.contains_key(&entry.key[prefix.len()..]))
+                }
                 Err(error) => {
                     tracing::warn!(error = %chain(&error), "skipping a node's unreadable statistics")
                 }
@@ -100,11 +106,11 @@ pub(crate) fn sums(
     sums
 }
 
-fn add(sums: &mut BTreeMap<Uuid, Sums>, StatsRecord { listeners }: StatsRecord, is_living: bool) {
-    for (id, passed) in listeners {
+fn add_record(sums: &mut BTreeMap<Uuid, Sums>, StatsRecord { listeners }: StatsRecord, is_live: bool) {
+    for (id, counts) in listeners {
         if let Some(sum) = sums.get_mut(&id) {
-            let connections_open = if is_living { passed.connections_open } else { 0 };
-            *sum = sum.plus(Sums { connections_open, ..passed });
+            let connections_open = if is_live { counts.connections_open } else { 0 };
+            *sum = sum.plus(Sums { connections_open, ..counts });
         }
     }
 }
@@ -116,39 +122,40 @@ mod tests {
     use super::*;
 
     #[test]
-    fn record_is_written_as_it_was_at_first() {
+    fn stored_format_is_stable() {
         let sums =
             Sums { connections_open: 1, connections: 2, answers: [0, 3, 0, 0, 0, 0], ..Sums::default() };
         let record = StatsRecord { listeners: [(Uuid::nil(), sums)].into() };
-        let written = metadata_store::encode(&record).unwrap();
+        let encoded = metadata_store::encode(&record).unwrap();
         assert_eq!(
-            std::str::from_utf8(&written).unwrap(),
+            std::str::from_utf8(&encoded).unwrap(),
             r#"{"kind":"Stats","schema":1,"record":{"listeners":{"00000000-0000-0000-0000-000000000000":{"connections_open":1,"connections":2,"requests":0,"received_bytes":0,"sent_bytes":0,"failures":0,"answers":[0,3,0,0,0,0]}}}}"#
         );
-        assert_eq!(metadata_store::decode::<StatsRecord>("/x", &written).unwrap(), record);
+        assert_eq!(metadata_store::decode::<StatsRecord>("/x", &encoded).unwrap(), record);
     }
 
     #[test]
-    fn machines_that_are_gone_count_but_have_nobody_inside() {
-        let (one, other) = (Uuid::now_v7(), Uuid::now_v7());
-        let passed = Sums { connections_open: 2, connections: 5, ..Sums::default() };
-        let record = || StatsRecord { listeners: [(one, passed), (other, passed)].into() };
+    fn dead_nodes_contribute_totals_but_no_open_connections() {
+        let one = Uuid::now_v7();
+        let other = Uuid::now_v7();
+        let counts = Sums { connections_open: 2, connections: 5, ..Sums::default() };
+        let record = || StatsRecord { listeners: [(one, counts), (other, counts)].into() };
         let mut sums = BTreeMap::from([(one, Sums::default())]);
-        add(&mut sums, record(), true);
-        add(&mut sums, record(), false);
+        add_record(&mut sums, record(), true);
+        add_record(&mut sums, record(), false);
         assert_eq!(sums, [(one, Sums { connections_open: 2, connections: 10, ..Sums::default() })].into());
     }
 
     #[test]
-    fn counters_that_begin_anew_are_noticed() {
+    fn delta_detects_counter_reset() {
         let sums = |connections, received_bytes, connections_open| Sums {
             connections,
             received_bytes,
             connections_open,
             ..Sums::default()
         };
-        assert_eq!(sums(5, 100, 1).since(sums(3, 60, 4)), sums(2, 40, 1));
-        assert_eq!(sums(5, 10, 1).since(sums(3, 60, 4)), sums(5, 10, 1));
-        assert_eq!(sums(5, 100, 1).after(sums(2, 40, 0)), sums(7, 140, 0));
+        assert_eq!(sums(5, 100, 1).delta_since(sums(3, 60, 4)), sums(2, 40, 1));
+        assert_eq!(sums(5, 10, 1).delta_since(sums(3, 60, 4)), sums(5, 10, 1));
+        assert_eq!(sums(5, 100, 1).with_delta(sums(2, 40, 0)), sums(7, 140, 0));
     }
 }

@@ -8,60 +8,60 @@ use uuid::Uuid;
 use crate::{
     editor::Stored,
     metadata::records::{
-        BalancerRecord, ListenerProtocol, ListenerRecord, MachineRecord, MemberRecord, PoolRecord, Remark,
+        BalancerRecord, ListenerProtocol, ListenerRecord, MemberRecord, NodeRecord, PoolRecord, StatusMessage,
     },
 };
 
-const OLDER: &str = "this node has not applied the latest change yet";
-const UNKNOWN: &str = "unknown: the node's status report is truncated";
+const NOT_APPLIED: &str = "this node has not applied the latest change yet";
+const REPORT_TRUNCATED: &str = "unknown: the node's status report is truncated";
 
-/// A load balancer with all that it has.
+/// A load balancer with its listeners, pools and members.
 #[derive(Debug)]
 pub(crate) struct Tree {
     pub(crate) balancer: Stored<BalancerRecord>,
     pub(crate) listeners: Vec<Stored<ListenerRecord>>,
-    pub(crate) pools: Vec<Branch>,
+    pub(crate) pools: Vec<PoolTree>,
 }
 
 /// A pool with its members.
 #[derive(Debug)]
-pub(crate) struct Branch {
+pub(crate) struct PoolTree {
     pub(crate) pool: Stored<PoolRecord>,
     pub(crate) members: Vec<(SocketAddr, Version, MemberRecord)>,
 }
 
-/// What some machines say of the same thing.
+/// A status of one listener or member, and the nodes that report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) gets_traffic: bool,
     pub(crate) message: String,
-    pub(crate) machines: Vec<String>,
+    pub(crate) nodes: Vec<String>,
 }
 
-/// What all machines are, by their names.
-pub(crate) type MachineRecords = BTreeMap<String, MachineRecord>;
+/// The nodes' status records, by node name.
+pub(crate) type NodeRecords = BTreeMap<String, NodeRecord>;
 
-/// Whether there is traffic, and why or why not.
+/// Whether a resource receives traffic, and an explanation.
 type Reason = (bool, String);
 
 impl Tree {
-    /// What the machines say of a listener.
-    pub(crate) fn of_listener(
+    /// The status of a listener, grouping the nodes that agree.
+    pub(crate) fn listener_findings(
         &self,
         listener: &Stored<ListenerRecord>,
-        machines: &MachineRecords,
+        nodes: &NodeRecords,
     ) -> Vec<Finding> {
-        let newest = self.balancer.version.max(listener.version);
-        let wanted = if self.balancer.record.is_enabled {
+        let required_version = self.balancer.version.max(listener.version);
+        let admin_state = if self.balancer.record.is_enabled {
             if listener.record.is_enabled { Ok(()) } else { Err("disabled") }
         } else {
             Err("the load balancer is disabled")
         };
-        gather(machines, |machine| match (wanted, said(&machine.listeners, listener.id)) {
-            (Err(why), _) => (false, why.to_owned()),
-            _ if machine.version < newest => (false, OLDER.to_owned()),
+        group_by_status(nodes, |node| match (admin_state, reported_status(&node.listeners, listener.id)) {
+            (Err(message), _) => (false, message.to_owned()),
+            _ if node.version < required_version => (false, NOT_APPLIED.to_owned()),
             (_, Some(reason)) => reason,
-            _ if machine.is_partial => (true, UNKNOWN.to_owned()),
+            _ if node.is_partial => (true, REPORT_TRUNCATED.to_owned()),
             _ if listener.record.pool.is_none() && listener.record.handling.policies.is_empty() => {
                 (true, without_pool(listener.record.protocol).to_owned())
             }
@@ -69,39 +69,40 @@ impl Tree {
         })
     }
 
-    /// What the machines say of a member.
-    pub(crate) fn of_member(
+    /// The status of a member, grouping the nodes that agree.
+    pub(crate) fn member_findings(
         &self,
-        Branch { pool, .. }: &Branch,
+        PoolTree { pool, .. }: &PoolTree,
         (_, version, member): &(SocketAddr, Version, MemberRecord),
-        machines: &MachineRecords,
+        nodes: &NodeRecords,
     ) -> Vec<Finding> {
         let listeners: Vec<&Stored<ListenerRecord>> = self.listeners_of(pool.id).collect();
         let versions = listeners.iter().map(|listener| listener.version);
-        let newest = versions.fold(self.balancer.version.max(pool.version).max(*version), Version::max);
-        let unwanted = self
-            .unwanted(pool, member)
+        let required_version =
+            versions.fold(self.balancer.version.max(pool.version).max(*version), Version::max);
+        let disabled_reason = self
+            .disabled_reason(pool, member)
             .or_else(|| listeners.is_empty().then_some("no enabled listener uses the pool"));
-        let is_checked = pool.record.checked_by().is_some();
-        gather(machines, |machine| {
-            if let Some(why) = unwanted {
-                return (false, why.to_owned());
+        let is_checked = pool.record.enabled_monitor().is_some();
+        group_by_status(nodes, |node| {
+            if let Some(message) = disabled_reason {
+                return (false, message.to_owned());
             }
-            if machine.version < newest {
-                return (false, OLDER.to_owned());
+            if node.version < required_version {
+                return (false, NOT_APPLIED.to_owned());
             }
-            let is_off = |listener: &&Stored<ListenerRecord>| {
-                said(&machine.listeners, listener.id).is_some_and(|(gets_traffic, _)| !gets_traffic)
+            let is_unserved = |listener: &&Stored<ListenerRecord>| {
+                reported_status(&node.listeners, listener.id).is_some_and(|(gets_traffic, _)| !gets_traffic)
             };
-            if listeners.iter().all(is_off) {
+            if listeners.iter().all(is_unserved) {
                 return (false, "the node serves none of the pool's listeners".to_owned());
             }
-            of_machine(machine, member.id, is_checked)
+            member_status(node, member.id, is_checked)
         })
     }
 
-    /// Why nobody is to send requests to a member.
-    fn unwanted(&self, pool: &Stored<PoolRecord>, member: &MemberRecord) -> Option<&'static str> {
+    /// The reason why the configuration sends no traffic to a member, if any.
+    fn disabled_reason(&self, pool: &Stored<PoolRecord>, member: &MemberRecord) -> Option<&'static str> {
         if !self.balancer.record.is_enabled {
             Some("the load balancer is disabled")
         } else if !pool.record.is_enabled {
@@ -115,7 +116,7 @@ impl Tree {
         }
     }
 
-    /// Where requests for a pool come from.
+    /// The enabled listeners that use a pool.
     fn listeners_of(&self, pool: Uuid) -> impl Iterator<Item = &Stored<ListenerRecord>> {
         let listeners = self.listeners.iter().filter(|listener| listener.record.is_enabled);
         listeners.filter(move |listener| listener.record.pools().contains(&pool))
@@ -131,29 +132,29 @@ fn without_pool(protocol: ListenerProtocol) -> &'static str {
     }
 }
 
-/// What a machine that works by the newest records says of a member that is wanted.
-fn of_machine(machine: &MachineRecord, member: Uuid, is_checked: bool) -> Reason {
-    match said(&machine.members, member) {
+/// The status of an enabled member on an up-to-date node.
+fn member_status(node: &NodeRecord, member: Uuid, is_checked: bool) -> Reason {
+    match reported_status(&node.members, member) {
         Some(reason) => reason,
-        None if machine.is_partial => (true, UNKNOWN.to_owned()),
+        None if node.is_partial => (true, REPORT_TRUNCATED.to_owned()),
         None if is_checked => (true, "up".to_owned()),
         None => (true, "not checked, as the pool has no health monitor".to_owned()),
     }
 }
 
-/// What a machine says of one of many.
-fn said(remarks: &[Remark], id: Uuid) -> Option<Reason> {
+/// The status that a node's remarks report for `id`.
+fn reported_status(remarks: &[StatusMessage], id: Uuid) -> Option<Reason> {
     let remark = remarks.iter().find(|remark| remark.ids.contains(&id))?;
     Some((remark.gets_traffic, remark.message.clone()))
 }
 
-/// Asks each machine, and puts those together that say the same.
-fn gather(machines: &MachineRecords, ask: impl Fn(&MachineRecord) -> Reason) -> Vec<Finding> {
+/// Evaluates `status_on` for each node, and groups the nodes with equal results.
+fn group_by_status(nodes: &NodeRecords, status_on: impl Fn(&NodeRecord) -> Reason) -> Vec<Finding> {
     let mut reasons: BTreeMap<Reason, Vec<String>> = BTreeMap::new();
-    for (name, machine) in machines {
-        reasons.entry(ask(machine)).or_default().push(name.clone());
+    for (name, node) in nodes {
+        reasons.entry(status_on(node)).or_default().push(name.clone());
     }
-    let finding = |((gets_traffic, message), machines)| Finding { gets_traffic, message, machines };
+    let finding = |((gets_traffic, message), nodes)| Finding { gets_traffic, message, nodes };
     reasons.into_iter().map(finding).collect()
 }
 
@@ -162,8 +163,13 @@ mod tests {
     use super::*;
     use crate::plan::examples;
 
-    fn remark(message: &str, id: Uuid) -> Vec<Remark> {
-        vec![Remark { is_down: true, message: message.to_owned(), ids: [id].into(), ..Remark::default() }]
+    fn remark(message: &str, id: Uuid) -> Vec<StatusMessage> {
+        vec![StatusMessage {
+            is_down: true,
+            message: message.to_owned(),
+            ids: [id].into(),
+            ..StatusMessage::default()
+        }]
     }
 
     fn stored<E>(record: E, version: u64) -> Stored<E> {
@@ -176,56 +182,66 @@ mod tests {
         let pool = stored(examples::pool(balancer.id), 2);
         let listeners = vec![stored(examples::listener(balancer.id, 80, Some(pool.id)), 3)];
         let members = vec![("10.0.0.5:80".parse().unwrap(), Version(4), examples::member())];
-        Tree { balancer, listeners, pools: vec![Branch { pool, members }] }
+        Tree { balancer, listeners, pools: vec![PoolTree { pool, members }] }
     }
 
-    fn machine(version: u64) -> MachineRecord {
-        MachineRecord { version: Version(version), ..MachineRecord::default() }
+    fn node_at(version: u64) -> NodeRecord {
+        NodeRecord { version: Version(version), ..NodeRecord::default() }
     }
 
-    /// What is said of the member, machine by machine.
-    fn findings(tree: &Tree, machines: &MachineRecords) -> Vec<(bool, String, String)> {
-        let branch = &tree.pools[0];
-        let findings = tree.of_member(branch, &branch.members[0], machines).into_iter();
-        findings.map(|found| (found.gets_traffic, found.message, found.machines.join(" "))).collect()
+    /// The member's findings, with their node names joined.
+    fn findings(tree: &Tree, nodes: &NodeRecords) -> Vec<(bool, String, String)> {
+        let pool = &tree.pools[0];
+        let findings = tree.member_findings(pool, &pool.members[0], nodes).into_iter();
+        findings.map(|finding| (finding.gets_traffic, finding.message, finding.nodes.join(" "))).collect()
     }
 
     #[test]
-    fn machines_that_say_the_same_are_in_one_finding() {
+    fn nodes_with_same_status_share_a_finding() {
         let tree = tree();
         let members = remark("down: refused", tree.pools[0].members[0].2.id);
-        let down = MachineRecord { members, ..machine(4) };
+        let down = NodeRecord { members, ..node_at(4) };
         let listeners = remark("the port is taken", tree.listeners[0].id);
-        let deaf = MachineRecord { listeners, ..machine(4) };
-        let machines = [("a", machine(4)), ("b", machine(9)), ("c", machine(3)), ("d", down), ("e", deaf)];
-        let machines = machines.map(|(name, machine)| (name.to_owned(), machine)).into();
+        let not_listening = NodeRecord { listeners, ..node_at(4) };
+        let nodes =
+            [("a", node_at(4)), ("b", node_at(9)), ("c", node_at(3)), ("d", down), ("e", not_listening)];
+        let nodes = nodes.map(|(name, node)| (name.to_owned(), node)).into();
         let expected = [
             (false, "down: refused", "d"),
             (false, "the node serves none of the pool's listeners", "e"),
-            (false, OLDER, "c"),
+            (false, NOT_APPLIED, "c"),
             (true, "not checked, as the pool has no health monitor", "a b"),
         ];
-        let expected = expected.map(|(traffic, why, who)| (traffic, why.to_owned(), who.to_owned()));
-        assert_eq!(findings(&tree, &machines), expected);
-        let listener: Vec<_> = tree.of_listener(&tree.listeners[0], &machines);
+        let expected = expected
+            .map(|(gets_traffic, message, names)| (gets_traffic, message.to_owned(), names.to_owned()));
+        assert_eq!(findings(&tree, &nodes), expected);
+        let listener: Vec<_> = tree.listener_findings(&tree.listeners[0], &nodes);
         let listener: Vec<_> =
-            listener.iter().map(|found| (found.message.as_str(), found.machines.join(" "))).collect();
+            listener.iter().map(|finding| (finding.message.as_str(), finding.nodes.join(" "))).collect();
         assert_eq!(listener, [("the port is taken", "e".to_owned()), ("listening", "a b c d".to_owned())]);
     }
 
     #[test]
-    fn what_the_records_do_not_want_is_said_first() {
-        let machines = MachineRecords::from([("a".to_owned(), machine(0))]);
-        let why = |change: fn(&mut Tree)| {
+    fn disabled_state_takes_precedence_over_node_status() {
+        let nodes = NodeRecords::from([("a".to_owned(), node_at(0))]);
+        let message_after = |change: fn(&mut Tree)| {
             let mut tree = tree();
             change(&mut tree);
-            findings(&tree, &machines).remove(0).1
+            findings(&tree, &nodes).remove(0).1
         };
-        assert_eq!(why(|_| {}), OLDER);
-        assert!(why(|tree| tree.pools[0].members[0].2.weight = 0).starts_with("draining"));
-        assert_eq!(why(|tree| tree.pools[0].members[0].2.is_enabled = false), "disabled");
-        assert_eq!(why(|tree| tree.pools[0].pool.record.is_enabled = false), "the pool is disabled");
-        assert_eq!(why(|tree| tree.balancer.record.is_enabled = false), "the load balancer is disabled");
-        assert!(why(|tree| tree.listeners[0].record.pool = None).starts_with("no enabled listener"));
+        assert_eq!(message_after(|_| {}), NOT_APPLIED);
+        assert!(message_after(|tree| tree.pools[0].members[0].2.weight = 0).starts_with("draining"));
+        assert_eq!(message_after(|tree| tree.pools[0].members[0].2.is_enabled = false), "disabled");
+        assert_eq!(
+            message_after(|tree| tree.pools[0].pool.record.is_enabled = false),
+            "the pool is disabled"
+        );
+        assert_eq!(
+            message_after(|tree| tree.balancer.record.is_enabled = false),
+            "the load balancer is disabled"
+        );
+        assert!(
+            message_after(|tree| tree.listeners[0].record.pool = None).starts_with("no enabled listener")
+        );
     }
 }

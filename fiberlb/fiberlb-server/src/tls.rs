@@ -1,12 +1,14 @@
 //! Server certificates and peer verification. They are part of the plan, and replaced with it.
 //!
-//! A handshake goes by the plan that holds when it begins, and connections outlive the certificates by which they were made. So to change
-//! a certificate costs nobody anything. What is the same as before is the same object, as everywhere in the plan.
+//! A handshake uses the plan that is current when it starts, and established connections outlive their
+//! certificates, so rotating a certificate disrupts no client. As elsewhere in the plan, unchanged objects
+//! are reused.
 //!
 //! # Invariants
-//! - A certificate that cannot be used never replaces one that can: the machine goes on with the older one, and says so.
-//! - Sessions are resumed only at the listener where they began, and for as long as it lets in the same clients: who resumes one proves
-//!   nothing anew. All workers open each other's tickets, and so do all machines (`tickets`).
+//! - An unusable certificate never replaces a usable one. The node keeps the old one and reports the error.
+//! - Resumption skips client authentication, so a session resumes only on its original listener, and only
+//!   while that listener's client authentication settings are unchanged. Tickets are valid across workers and
+//!   nodes (see `tickets`).
 
 mod challenges;
 mod cipher_policy;
@@ -32,10 +34,10 @@ use rustls::{
 use uuid::Uuid;
 
 pub(crate) use self::{
-    challenges::is_ca,
+    challenges::is_acme_validation,
     cipher_policy::ciphers,
-    members::{MemberTls, PoolTls, explain},
-    verifiers::Anybody,
+    members::{MemberTls, PoolTls, describe_tls_error},
+    verifiers::NoVerifier,
 };
 use self::{
     challenges::{Challenges, Resolver},
@@ -43,29 +45,29 @@ use self::{
     tickets::Tickets,
 };
 use crate::{
-    certificates::{Facts, Unsealed, Vault, read_chain},
+    certificates::{CertificateInfo, Vault, VaultError, read_chain},
     desired_state::DesiredState,
     metadata::{
-        records::{CertificateRecord, ShownRecord},
+        records::{CertificateRecord, ListenerTlsRecord},
         tls::{Authentication, CertificateHeader, HstsRecord, Purpose},
     },
 };
 
-/// What clients usually may choose from, the first choice first.
+/// The default ALPN protocols, in order of preference.
 pub(crate) const ALPN: [&str; 2] = ["h2", "http/1.1"];
 
-/// What is wrong with a certificate that a CA has yet to sign.
+/// The status message of a certificate that the ACME CA has not issued yet.
 const PLACEHOLDER: &str = "serving an untrusted placeholder until the CA issues the certificate";
 
-/// The header by which browsers are told to use HTTPS alone.
+/// The header that restricts browsers to HTTPS.
 pub(crate) const HSTS: &str = "Strict-Transport-Security";
 
-/// A certificate that can be shown.
+/// A certificate with its decrypted private key.
 #[derive(Debug)]
 struct Certificate {
     key: Arc<CertifiedKey>,
     dns_names: Vec<String>,
-    /// What it was made of.
+    /// The record that it was loaded from.
     source: Arc<CertificateRecord>,
 }
 
@@ -73,52 +75,52 @@ struct Certificate {
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
     usable: BTreeMap<Uuid, Arc<Certificate>>,
-    /// By what others are verified.
+    /// The CA bundles and CRLs used to verify peers.
     trusted: BTreeMap<Uuid, Arc<CertificateRecord>>,
-    /// What is wrong with some. Those may be usable as they were before.
+    /// Problems by certificate ID. An earlier version of such a certificate may still be in `usable`.
     errors: BTreeMap<Uuid, String>,
-    /// What CAs are shown that are to sign one.
-    answers: BTreeMap<Uuid, Arc<Challenges>>,
+    /// The pending TLS-ALPN-01 challenges, by certificate ID.
+    challenges: BTreeMap<Uuid, Arc<Challenges>>,
 }
 
-/// Why a record is not used.
+/// The reason why a certificate record cannot be loaded.
 #[derive(Debug, thiserror::Error)]
-enum Unusable {
+enum CertificateLoadError {
     #[error(transparent)]
-    Unsealed(#[from] Unsealed),
+    Unsealed(#[from] VaultError),
     #[error("the private key cannot be used")]
     Key(#[from] rustls::Error),
 }
 
-/// By what others are verified.
+/// The CA bundle and CRL used to verify peers.
 #[derive(Debug, Clone, Default)]
-struct Trusted {
+struct TrustStore {
     ca: Option<Arc<CertificateRecord>>,
     crl: Option<Arc<CertificateRecord>>,
-    /// The machine does not know all of it. Then nobody is believed.
+    /// The CA or CRL is missing on this node, so no peer can be verified.
     is_partial: bool,
 }
 
-/// Two are equal if they verify the same, whatever they are called.
-impl PartialEq for Trusted {
+/// Compares the PEM contents, ignoring the records' names.
+impl PartialEq for TrustStore {
     fn eq(&self, other: &Self) -> bool {
-        self.texts() == other.texts()
+        self.pems() == other.pems()
     }
 }
 
-impl Trusted {
-    fn ensure_whole(&self) -> Result<(), Unspoken> {
-        if self.is_partial { Err(Unspoken::Unknown) } else { Ok(()) }
+impl TrustStore {
+    fn ensure_complete(&self) -> Result<(), TlsConfigError> {
+        if self.is_partial { Err(TlsConfigError::MissingTrust) } else { Ok(()) }
     }
 
-    fn texts(&self) -> [Option<&str>; 2] {
+    fn pems(&self) -> [Option<&str>; 2] {
         [self.ca.as_ref().map(|ca| ca.chain.as_str()), self.crl.as_ref().map(|crl| crl.crl.as_str())]
     }
 }
 
-/// Why TLS is not spoken.
+/// The reason why a TLS configuration cannot be built.
 #[derive(Debug, thiserror::Error)]
-enum Unspoken {
+enum TlsConfigError {
     #[error(transparent)]
     Tls(#[from] rustls::Error),
     #[error("invalid CA or CRL")]
@@ -126,29 +128,30 @@ enum Unspoken {
     #[error("no usable certificate: {0}")]
     Certificate(String),
     #[error("the CA or CRL is missing on this node")]
-    Unknown,
+    MissingTrust,
 }
 
-/// How a listener speaks TLS.
+/// The TLS configuration of a listener.
 #[derive(Debug)]
 pub(crate) struct Tls {
-    /// `None`: not at all, so that nobody gets in.
+    /// `None` if the configuration is invalid. All connections are then rejected.
     pub(crate) config: Option<Arc<ServerConfig>>,
-    /// Whether clients get in all the same, and what is wrong.
+    /// Whether clients can still connect, and the error message.
     pub(crate) problem: Option<(bool, String)>,
-    /// Changes with what clients have to prove. Who has come in before has not proved that.
+    /// Identifies the client authentication settings. It changes with them, which invalidates the connections
+    /// verified under the old ones.
     pub(crate) audience: Uuid,
-    /// What browsers are told (HSTS): a whole line, or nothing.
+    /// The complete HSTS header line, or an empty string.
     pub(crate) hsts: String,
     default: Option<Arc<Certificate>>,
     by_host: Vec<Arc<Certificate>>,
-    trusted: Trusted,
-    answers: Vec<Arc<Challenges>>,
-    /// What it was made of.
-    source: ShownRecord,
+    trust_store: TrustStore,
+    challenges: Vec<Arc<Challenges>>,
+    /// The record that this was built from.
+    source: ListenerTlsRecord,
 }
 
-/// Two are equal if they are one.
+/// Compares by identity.
 impl PartialEq for Tls {
     fn eq(&self, other: &Self) -> bool {
         ptr::eq(self, other)
@@ -158,61 +161,63 @@ impl PartialEq for Tls {
 impl Eq for Tls {}
 
 impl Certificate {
-    /// Whether it is what a record has. Its name makes no difference, and neither does how far the next one is.
-    fn is_of(&self, record: &CertificateRecord) -> bool {
+    /// Whether this has the chain and key of `record`. The name and the state of a renewal are ignored.
+    fn matches_record(&self, record: &CertificateRecord) -> bool {
         self.source.chain == record.chain && self.source.sealed_key == record.sealed_key
     }
 
-    fn open(id: Uuid, source: &Arc<CertificateRecord>, vault: &Vault) -> Result<Self, Unusable> {
-        let signing = vault.open(id, &source.sealed_key)?.signing()?;
+    fn open(id: Uuid, source: &Arc<CertificateRecord>, vault: &Vault) -> Result<Self, CertificateLoadError> {
+        let signing_key = vault.open(id, &source.sealed_key)?.signing_key()?;
         Ok(Self {
-            key: Arc::new(CertifiedKey::new(read_chain(&source.chain), signing)),
-            dns_names: Facts::read(&source.chain).dns_names,
+            key: Arc::new(CertifiedKey::new(read_chain(&source.chain), signing_key)),
+            dns_names: CertificateInfo::from_pem(&source.chain).dns_names,
             source: Arc::clone(source),
         })
     }
 }
 
 impl Certificates {
-    /// Those that are used now. What has not changed since these is taken over.
-    pub(crate) fn next(&self, wanted: &DesiredState, vault: &Vault) -> Self {
-        let shown = wanted.listeners.values().filter_map(|listener| listener.certificates.as_ref());
-        let pools = wanted.pools.values().filter_map(|pool| pool.record.as_ref());
-        let pools = pools.filter(|pool| pool.tls.is_enabled).flat_map(|pool| pool.tls.needs());
-        let needs: BTreeSet<_> = shown.flat_map(ShownRecord::needs).chain(pools).collect();
-        let answers = |(id, record): (&Uuid, &Arc<CertificateRecord>)| {
-            Some((*id, Challenges::next(self.answers.get(id), record)?))
+    /// Loads the certificates that `desired` uses, reusing the unchanged ones.
+    pub(crate) fn next(&self, desired: &DesiredState, vault: &Vault) -> Self {
+        let listener_records =
+            desired.listeners.values().filter_map(|listener| listener.certificates.as_ref());
+        let pools = desired.pools.values().filter_map(|pool| pool.record.as_ref());
+        let pools = pools.filter(|pool| pool.tls.is_enabled).flat_map(|pool| pool.tls.certificate_refs());
+        let required: BTreeSet<_> =
+            listener_records.flat_map(ListenerTlsRecord::certificate_refs).chain(pools).collect();
+        let challenges = |(id, record): (&Uuid, &Arc<CertificateRecord>)| {
+            Some((*id, Challenges::next(self.challenges.get(id), record)?))
         };
-        let answers = wanted.certificates.iter().filter_map(answers).collect();
-        let mut next = Self { answers, ..Self::default() };
-        for (id, purpose) in needs {
-            if purpose != Purpose::Proof {
-                let known = wanted.certificates.get(&id).or_else(|| self.trusted.get(&id));
-                next.trusted.extend(known.map(|known| (id, Arc::clone(known))));
+        let challenges = desired.certificates.iter().filter_map(challenges).collect();
+        let mut next = Self { challenges, ..Self::default() };
+        for (id, purpose) in required {
+            if purpose != Purpose::Identity {
+                let record = desired.certificates.get(&id).or_else(|| self.trusted.get(&id));
+                next.trusted.extend(record.map(|record| (id, Arc::clone(record))));
                 continue;
             }
-            let before = self.usable.get(&id);
-            let Some(source) = wanted.certificates.get(&id) else {
+            let previous = self.usable.get(&id);
+            let Some(source) = desired.certificates.get(&id) else {
                 next.errors.insert(id, "the certificate is missing on this node".to_owned());
-                next.usable.extend(before.map(|before| (id, Arc::clone(before))));
+                next.usable.extend(previous.map(|previous| (id, Arc::clone(previous))));
                 continue;
             };
             if source.acme.as_ref().is_some_and(|acme| acme.is_placeholder) {
                 next.errors.insert(id, PLACEHOLDER.to_owned());
             }
-            if let Some(same) = before.filter(|before| before.is_of(source)) {
-                next.usable.insert(id, Arc::clone(same));
+            if let Some(unchanged) = previous.filter(|previous| previous.matches_record(source)) {
+                next.usable.insert(id, Arc::clone(unchanged));
                 continue;
             }
             match Certificate::open(id, source, vault) {
                 Ok(certificate) => drop(next.usable.insert(id, Arc::new(certificate))),
                 Err(error) => {
-                    let why = format!("certificate {}: {}", source.name, chain(&error));
-                    if self.errors.get(&id) != Some(&why) {
-                        tracing::error!(certificate = %id, error = why, "a certificate cannot be used");
+                    let message = format!("certificate {}: {}", source.name, chain(&error));
+                    if self.errors.get(&id) != Some(&message) {
+                        tracing::error!(certificate = %id, error = message, "a certificate cannot be used");
                     }
-                    next.errors.insert(id, why);
-                    next.usable.extend(before.map(|before| (id, Arc::clone(before))));
+                    next.errors.insert(id, message);
+                    next.usable.extend(previous.map(|previous| (id, Arc::clone(previous))));
                 }
             }
         }
@@ -224,113 +229,118 @@ impl Certificates {
         self.usable.get(&id).map(|certificate| certificate.dns_names.clone()).unwrap_or_default()
     }
 
-    fn trusted(&self, ca: Option<Uuid>, crl: Option<Uuid>) -> Trusted {
+    fn trust_store(&self, ca: Option<Uuid>, crl: Option<Uuid>) -> TrustStore {
         let is_partial = ca.iter().chain(&crl).any(|id| !self.trusted.contains_key(id));
         let [ca, crl] = [ca, crl].map(|id| self.trusted.get(&id?).cloned());
-        Trusted { ca, crl, is_partial }
+        TrustStore { ca, crl, is_partial }
     }
 }
 
 impl Tls {
-    /// How a listener speaks that shows these certificates. `before` is what the same listener did until now.
+    /// Builds a listener's TLS configuration, or returns `previous` if nothing has changed.
     pub(crate) fn next(
-        before: Option<&Arc<Self>>,
+        previous: Option<&Arc<Self>>,
         listener: Uuid,
-        shown: &ShownRecord,
+        record: &ListenerTlsRecord,
         certificates: &Certificates,
         vault: &Vault,
     ) -> Arc<Self> {
-        let default = certificates.usable.get(&shown.default).cloned();
+        let default = certificates.usable.get(&record.default).cloned();
         let by_host: Vec<_> =
-            shown.by_host.iter().filter_map(|id| certificates.usable.get(id)).cloned().collect();
-        let trusted = certificates.trusted(shown.tls.ca, shown.tls.crl);
-        let answers = certificates.answers.values().filter(|answers| answers.are_given_by(listener));
-        let answers: Vec<_> = answers.cloned().collect();
-        let problem = shown.all().find_map(|id| certificates.errors.get(&id));
-        let problem = problem.map(|why| (default.is_some(), why.clone()));
-        let is_same = |before: &&Arc<Self>| {
-            let (now, then) = (default.iter().chain(&by_host), before.default.iter().chain(&before.by_host));
-            before.default.is_some() == default.is_some()
-                && (&before.problem, &before.source, &before.trusted) == (&problem, shown, &trusted)
-                && now.map(Arc::as_ptr).eq(then.map(Arc::as_ptr))
-                && answers.iter().map(Arc::as_ptr).eq(before.answers.iter().map(Arc::as_ptr))
+            record.by_host.iter().filter_map(|id| certificates.usable.get(id)).cloned().collect();
+        let trust_store = certificates.trust_store(record.tls.ca, record.tls.crl);
+        let challenges =
+            certificates.challenges.values().filter(|challenges| challenges.are_served_by(listener));
+        let challenges: Vec<_> = challenges.cloned().collect();
+        let problem = record.all().find_map(|id| certificates.errors.get(&id));
+        let problem = problem.map(|message| (default.is_some(), message.clone()));
+        let is_same = |previous: &&Arc<Self>| {
+            let new_certificates = default.iter().chain(&by_host);
+            let old_certificates = previous.default.iter().chain(&previous.by_host);
+            previous.default.is_some() == default.is_some()
+                && (&previous.problem, &previous.source, &previous.trust_store)
+                    == (&problem, record, &trust_store)
+                && new_certificates.map(Arc::as_ptr).eq(old_certificates.map(Arc::as_ptr))
+                && challenges.iter().map(Arc::as_ptr).eq(previous.challenges.iter().map(Arc::as_ptr))
         };
-        if let Some(same) = before.filter(is_same) {
-            return Arc::clone(same);
+        if let Some(unchanged) = previous.filter(is_same) {
+            return Arc::clone(unchanged);
         }
-        let mut choice = CertificateSelector::new(default.as_ref().map(|default| Arc::clone(&default.key)));
+        let mut selector = CertificateSelector::new(default.as_ref().map(|default| Arc::clone(&default.key)));
         for certificate in default.iter().chain(&by_host) {
-            choice.add(&certificate.dns_names, &certificate.key);
+            selector.add(&certificate.dns_names, &certificate.key);
         }
-        let known = before.filter(|before| {
-            before.trusted == trusted && before.source.tls.authentication == shown.tls.authentication
+        let same_audience = previous.filter(|previous| {
+            previous.trust_store == trust_store
+                && previous.source.tls.authentication == record.tls.authentication
         });
-        let tickets = known.and_then(|known| Some(Arc::clone(&known.config.as_ref()?.ticketer)));
-        let tickets = tickets
-            .or_else(|| Some(Arc::new(Tickets::new(vault, listener, shown.tls.authentication, &trusted)?)));
-        let (config, problem) = match config(choice, tickets, shown, &trusted, &answers) {
+        let ticketer = same_audience
+            .and_then(|same_audience| Some(Arc::clone(&same_audience.config.as_ref()?.ticketer)));
+        let ticketer = ticketer.or_else(|| {
+            Some(Arc::new(Tickets::new(vault, listener, record.tls.authentication, &trust_store)?))
+        });
+        let (config, problem) = match server_config(selector, ticketer, record, &trust_store, &challenges) {
             Ok(config) => (Some(Arc::new(config)), problem),
             Err(error) => (None, Some((false, format!("invalid TLS configuration: {}", chain(&error))))),
         };
         Arc::new(Self {
             config,
             problem,
-            audience: known.map_or_else(Uuid::now_v7, |known| known.audience),
-            hsts: shown.tls.hsts.map(hsts).unwrap_or_default(),
+            audience: same_audience.map_or_else(Uuid::now_v7, |same_audience| same_audience.audience),
+            hsts: record.tls.hsts.map(hsts_header).unwrap_or_default(),
             default,
             by_host,
-            trusted,
-            answers,
-            source: shown.clone(),
+            trust_store,
+            challenges,
+            source: record.clone(),
         })
     }
 
     /// The hosts whose TLS-ALPN-01 challenges the listener answers.
     pub(crate) fn challenged_hosts(&self) -> impl Iterator<Item = &String> {
-        self.answers.iter().flat_map(|answers| answers.by_host.keys())
+        self.challenges.iter().flat_map(|challenges| challenges.by_host.keys())
     }
 
-    /// Whether clients are asked for certificates.
-    pub(crate) fn asks_clients(&self) -> bool {
+    pub(crate) fn requests_client_certificate(&self) -> bool {
         self.source.tls.authentication != Authentication::None
     }
 
-    /// What members are told of certificates of clients.
-    pub(crate) fn told(&self) -> &[CertificateHeader] {
+    /// The client certificate headers to send to members.
+    pub(crate) fn certificate_headers(&self) -> &[CertificateHeader] {
         &self.source.tls.headers
     }
 }
 
-fn hsts(HstsRecord { max_age_s, includes_subdomains, is_preloaded }: HstsRecord) -> String {
+fn hsts_header(HstsRecord { max_age_s, includes_subdomains, is_preloaded }: HstsRecord) -> String {
     let subdomains = if includes_subdomains { "; includeSubDomains" } else { "" };
     let preload = if is_preloaded { "; preload" } else { "" };
     format!("{HSTS}: max-age={max_age_s}{subdomains}{preload}\r\n")
 }
 
-fn config(
-    choice: CertificateSelector<CertifiedKey>,
-    tickets: Option<Arc<dyn ProducesTickets>>,
-    shown: &ShownRecord,
-    trusted: &Trusted,
-    answers: &[Arc<Challenges>],
-) -> Result<ServerConfig, Unspoken> {
-    trusted.ensure_whole()?;
-    let spoken = &shown.tls.dialect;
-    let mut config = ServerConfig::builder_with_provider(cipher_policy::provider(spoken))
-        .with_protocol_versions(&cipher_policy::versions(spoken))?
-        .with_client_cert_verifier(verifiers::of_clients(shown.tls.authentication, trusted)?)
-        .with_cert_resolver(Arc::new(Resolver { answers: answers.to_vec(), usual: choice }));
-    config.alpn_protocols = match &shown.tls.alpn[..] {
+fn server_config(
+    selector: CertificateSelector<CertifiedKey>,
+    ticketer: Option<Arc<dyn ProducesTickets>>,
+    record: &ListenerTlsRecord,
+    trust_store: &TrustStore,
+    challenges: &[Arc<Challenges>],
+) -> Result<ServerConfig, TlsConfigError> {
+    trust_store.ensure_complete()?;
+    let policy = &record.tls.dialect;
+    let mut config = ServerConfig::builder_with_provider(cipher_policy::provider(policy))
+        .with_protocol_versions(&cipher_policy::versions(policy))?
+        .with_client_cert_verifier(verifiers::client_verifier(record.tls.authentication, trust_store)?)
+        .with_cert_resolver(Arc::new(Resolver { challenges: challenges.to_vec(), selector }));
+    config.alpn_protocols = match &record.tls.alpn[..] {
         [] => ALPN.map(Vec::from).to_vec(),
         alpn => alpn.iter().map(|protocol| protocol.clone().into_bytes()).collect(),
     };
-    if !answers.is_empty() {
-        // The last choice: whoever speaks anything else is no CA.
+    if !challenges.is_empty() {
+        // Lowest preference: a client that offers any other protocol is not a CA.
         config.alpn_protocols.push(challenges::PROTOCOL.to_vec());
     }
-    // Tickets do without memory here, and without a lock that all workers would wait for.
+    // Use only tickets. A session cache would need memory and a lock shared by all workers.
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    config.ticketer = tickets.map_or_else(Ticketer::new, Ok)?;
+    config.ticketer = ticketer.map_or_else(Ticketer::new, Ok)?;
     Ok(config)
 }
 

@@ -23,7 +23,7 @@ use crate::{
     plan::{Plan, Target},
 };
 
-/// Access log entries in one response.
+/// The maximum number of access log entries in one response.
 pub(crate) const ENTRIES_MAX: u32 = 1_000;
 /// A query may scan a project's whole log, so only one runs at a time.
 static READERS: Semaphore = Semaphore::const_new(1);
@@ -44,10 +44,11 @@ impl NodeTraffic {
         let GetNodeTrafficRequest { project_id, listener_ids, limit, pool_id } = request;
         let mut response = GetNodeTrafficResponse { node: self.node.clone(), ..Default::default() };
         if let Ok(pool) = pool_id.parse() {
-            self.count(pool, &mut response);
+            self.add_member_counters(pool, &mut response);
         }
         if !listener_ids.is_empty() {
-            let (logs, permit) = (self.logs.clone(), READERS.acquire().await);
+            let logs = self.logs.clone();
+            let permit = READERS.acquire().await;
             let read = spawn_blocking(move || {
                 let _permit = permit;
                 logs.tail(&project_id, &listener_ids.into_iter().collect(), limit.min(ENTRIES_MAX) as usize)
@@ -58,19 +59,17 @@ impl NodeTraffic {
         Ok(response)
     }
 
-    fn count(&self, pool: Uuid, response: &mut GetNodeTrafficResponse) {
+    fn add_member_counters(&self, pool: Uuid, response: &mut GetNodeTrafficResponse) {
         let plan = Arc::clone(&self.plans.borrow());
         let Some(pool) = plan.pools.get(&pool) else { return };
         response.members = pool.members.members().map(|(member, _)| counters(member)).collect();
         if self.takeover.old_is_gone().now_or_never().is_none() {
             response.warnings.push("connections from before the last reload are not counted".to_owned());
         }
-        if plan
-            .source
-            .listeners
-            .values()
-            .any(|listener| listener.kernel_path.is_some() && listener.pool == Some(pool.id))
-        {
+        let mut listeners = plan.source.listeners.values();
+        let uses_kernel_path =
+            listeners.any(|listener| listener.kernel_path.is_some() && listener.pool == Some(pool.id));
+        if uses_kernel_path {
             response.warnings.push("flows on the kernel data path are not counted".to_owned());
         }
     }
@@ -92,14 +91,17 @@ fn counters(member: &Member<Target>) -> MemberCounters {
 type Encode = fn(&MemberCounters, MetricEncoder<'_>) -> fmt::Result;
 
 const FAMILIES: [(&str, &str, MetricType, Encode); 4] = [
-    ("fiberlb_member_active", "Requests and connections in progress", MetricType::Gauge, |member, to| {
-        ConstGauge::new(member.active).encode(to)
+    (
+        "fiberlb_member_active",
+        "Requests and connections in progress",
+        MetricType::Gauge,
+        |member, encoder| ConstGauge::new(member.active).encode(encoder),
+    ),
+    ("fiberlb_member_requests", "Requests and connections", MetricType::Counter, |member, encoder| {
+        ConstCounter::new(member.requests).encode(encoder)
     }),
-    ("fiberlb_member_requests", "Requests and connections", MetricType::Counter, |member, to| {
-        ConstCounter::new(member.requests).encode(to)
-    }),
-    ("fiberlb_member_errors", "Failures and 5xx responses", MetricType::Counter, |member, to| {
-        ConstCounter::new(member.errors).encode(to)
+    ("fiberlb_member_errors", "Failures and 5xx responses", MetricType::Counter, |member, encoder| {
+        ConstCounter::new(member.errors).encode(encoder)
     }),
     (
         "fiberlb_member_latency_seconds",
@@ -124,10 +126,11 @@ fn encode_latency(member: &MemberCounters, mut encoder: MetricEncoder<'_>) -> fm
 /// Members that have had no traffic are left out.
 impl Collector for NodeTraffic {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let (plan, mut members) = (Arc::clone(&self.plans.borrow()), Vec::new());
+        let plan = Arc::clone(&self.plans.borrow());
+        let mut members = Vec::new();
         for pool in plan.pools.values() {
-            let used = pool.members.members().filter(|(member, _)| member.stats.requests() > 0);
-            members.extend(used.map(|(member, _)| (pool.id.to_string(), counters(member))));
+            let active = pool.members.members().filter(|(member, _)| member.stats.requests() > 0);
+            members.extend(active.map(|(member, _)| (pool.id.to_string(), counters(member))));
         }
         for (name, help, kind, encode) in FAMILIES {
             let mut family = encoder.encode_descriptor(name, help, None, kind)?;

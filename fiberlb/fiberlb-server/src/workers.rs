@@ -1,10 +1,11 @@
-//! The threads that pass requests, and how they follow the plan.
+//! The worker threads that proxy requests, and how plans are applied to them.
 //!
-//! One task leads them: it binds the sockets of new listeners, hands each plan to all workers and to the thread that checks members, and says
-//! so when all of them work by it. Workers do not talk to each other. They take turns only in the kernel, which gives each new connection to
-//! one of them.
+//! One coordinator task binds the sockets of new listeners, sends each plan to all workers and to the health
+//! check thread, and reports when all have applied it. Workers do not communicate with each other: the kernel
+//! distributes new connections among them.
 //!
-//! At the end of the process no new clients are let in. Requests go on to their end, within the time that the process has for that.
+//! On shutdown the workers stop accepting connections, and in-flight requests complete within the drain
+//! timeout.
 
 mod accept;
 mod datagrams;
@@ -30,9 +31,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::scoreboard::{Scoreboard, Sums};
 use self::{
     datagrams::UdpSockets,
-    sockets::Sockets,
-    thread::Ended,
-    worker::{Order, Worker},
+    sockets::TcpSockets,
+    thread::ThreadExit,
+    worker::{Worker, WorkerCommand},
 };
 use crate::{
     access_log::LogQueue,
@@ -43,33 +44,31 @@ use crate::{
     reports::Reports,
 };
 
-/// Between two attempts to listen at an address that could not be had.
-const AGAIN: Duration = Duration::from_secs(2);
-/// Members that wait to be looked at because their requests fail.
+/// The interval between attempts to bind an unavailable address.
+const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The capacity of the queue that reports failing members to the health checker.
 const FAILING_MAX: usize = 1_024;
 
-/// Of all files that the process may have open, those that may be connections of clients. The rest is for members, checks, and whoever wants
-/// to change something.
+/// The share of the file descriptor limit available to client connections. The rest is for member
+/// connections, health checks and the control API.
 const CLIENTS_PERCENT: u64 = 80;
 
-/// All threads of the data plane, and what they have to know.
+/// Coordinates the data plane's threads and listening sockets.
 #[derive(Debug)]
-struct Crew {
-    workers: Vec<mpsc::Sender<Order>>,
-    checks: mpsc::Sender<checks::Order>,
-    /// Of all threads.
-    ended: FuturesUnordered<Ended>,
-    sockets: Sockets,
+struct WorkerPool {
+    workers: Vec<mpsc::Sender<WorkerCommand>>,
+    checks: mpsc::Sender<checks::CheckPlanUpdate>,
+    /// One future per thread, which completes when the thread exits.
+    exits: FuturesUnordered<ThreadExit>,
+    sockets: TcpSockets,
     datagrams: UdpSockets,
-    board: Scoreboard,
+    scoreboard: Scoreboard,
     takeover: Takeover,
     reports: Reports,
 }
 
-/// Starts the data plane, and returns what it counts. It serves by `plans` from now on, until `closing`, and has `drain` to end in.
-///
-/// # Errors
-/// The system gives no threads.
+/// Starts the data plane and returns its counters. It applies `plans` until `closing` is cancelled, and then
+/// has `drain` to finish. Fails if threads cannot be spawned.
 pub(crate) fn start(
     node: &NodeConfig,
     log: &LogQueue,
@@ -80,20 +79,20 @@ pub(crate) fn start(
 ) -> Result<Scoreboard, StartError> {
     let workers = if node.workers == 0 { available_parallelism()?.get() } else { node.workers };
     let clients_max = u32::try_from(open_files::limit() / 100 * CLIENTS_PERCENT).unwrap_or(u32::MAX);
-    let mut crew = context
+    let mut pool = context
         .metrics
-        .register_unprefixed(|registry| Crew::new(workers, clients_max, log, reports, registry))?;
-    crew.sockets.pass_on(context.takeover.clone());
-    crew.datagrams.pass_on(context.takeover.clone());
-    crew.takeover = context.takeover.clone();
-    let board = crew.board.clone();
+        .register_unprefixed(|registry| WorkerPool::new(workers, clients_max, log, reports, registry))?;
+    pool.sockets.set_takeover(context.takeover.clone());
+    pool.datagrams.set_takeover(context.takeover.clone());
+    pool.takeover = context.takeover.clone();
+    let scoreboard = pool.scoreboard.clone();
     tracing::info!(workers, "balancing load");
-    context.tasks.spawn_critical("workers", crew.run(plans, drain, closing));
-    Ok(board)
+    context.tasks.spawn_critical("workers", pool.run(plans, drain, closing));
+    Ok(scoreboard)
 }
 
-impl Crew {
-    /// As many workers, who let in at most `clients_max` together.
+impl WorkerPool {
+    /// Spawns the health check thread and the workers, which share a limit of `clients_max` connections.
     fn new(
         workers: usize,
         clients_max: u32,
@@ -101,118 +100,136 @@ impl Crew {
         reports: Reports,
         metrics: &mut Registry,
     ) -> io::Result<Self> {
-        let (house, (failing, failures)) = (ProcessLimit::new(clients_max), mpsc::channel(FAILING_MAX));
-        let (seed, board, ended) = (rand::random(), Scoreboard::default(), FuturesUnordered::new());
-        metrics.register_collector(Box::new(board.clone()));
-        let (checks, orders) = mpsc::channel(1);
-        let (census, to) = (checks::HealthMetrics::default(), reports.clone());
-        metrics.register_collector(Box::new(census.clone()));
-        let (tell, downs) = watch::channel(());
-        ended.push(thread::run("lb-checks".to_owned(), move || {
-            Checks::new(to, census, tell).run(orders, failures)
+        let process_limit = ProcessLimit::new(clients_max);
+        let (failing, failures) = mpsc::channel(FAILING_MAX);
+        let seed = rand::random();
+        let scoreboard = Scoreboard::default();
+        let exits = FuturesUnordered::new();
+        metrics.register_collector(Box::new(scoreboard.clone()));
+        let (checks, commands) = mpsc::channel(1);
+        let health_metrics = checks::HealthMetrics::default();
+        let check_reports = reports.clone();
+        metrics.register_collector(Box::new(health_metrics.clone()));
+        let (health_sender, health_changes) = watch::channel(());
+        exits.push(thread::spawn("lb-checks".to_owned(), move || {
+            Checks::new(check_reports, health_metrics, health_sender).run(commands, failures)
         })?);
-        let worker = |number: usize| {
-            let (orders, received) = mpsc::channel(1);
-            let (board, failing, house) = (board.clone(), failing.clone(), house.clone());
-            let (downs, log) = (downs.clone(), log.clone());
-            ended.push(thread::run(format!("lb-worker-{number}"), move || {
-                Worker::new(number, seed, board, log, WorkerContext::new(failing, house), downs).run(received)
+        let spawn_worker = |index: usize| {
+            let (sender, receiver) = mpsc::channel(1);
+            let scoreboard = scoreboard.clone();
+            let failing = failing.clone();
+            let process_limit = process_limit.clone();
+            let health_changes = health_changes.clone();
+            let log = log.clone();
+            exits.push(thread::spawn(format!("lb-worker-{index}"), move || {
+                Worker::new(
+                    index,
+                    seed,
+                    scoreboard,
+                    log,
+                    WorkerContext::new(failing, process_limit),
+                    health_changes,
+                )
+                .run(receiver)
             })?);
-            Ok::<_, io::Error>(orders)
+            Ok::<_, io::Error>(sender)
         };
-        let orders = (0..workers).map(worker).collect::<io::Result<_>>()?;
-        let (sockets, datagrams) = (Sockets::new(workers), UdpSockets::new(workers));
+        let senders = (0..workers).map(spawn_worker).collect::<io::Result<_>>()?;
+        let sockets = TcpSockets::new(workers);
+        let datagrams = UdpSockets::new(workers);
         Ok(Self {
-            workers: orders,
+            workers: senders,
             checks,
-            ended,
+            exits,
             sockets,
             datagrams,
-            board,
+            scoreboard,
             reports,
             takeover: Takeover::default(),
         })
     }
 
-    /// Leads the threads until the process drains, and ends them within `drain` from then on.
+    /// Applies plans until `draining` is cancelled, and then stops the threads within `drain`.
     async fn run(
         mut self,
         mut plans: watch::Receiver<Arc<Plan>>,
         drain: Duration,
         draining: CancellationToken,
     ) -> Result<(), BoxError> {
-        let mut are_plans_made = true;
+        let mut is_informer_running = true;
         loop {
             let plan = Arc::clone(&plans.borrow_and_update());
-            self.serve(&plan, &draining).await?;
+            self.apply_plan(&plan, &draining).await?;
             tokio::select! {
-                changed = plans.changed(), if are_plans_made => are_plans_made = changed.is_ok(),
-                () = sleep(AGAIN), if self.sockets.are_missing() || self.datagrams.are_missing() => {}
+                changed = plans.changed(), if is_informer_running => is_informer_running = changed.is_ok(),
+                () = sleep(BIND_RETRY_INTERVAL), if self.sockets.has_unbound() || self.datagrams.has_unbound() => {}
                 () = draining.cancelled() => break,
-                Some(ended) = self.ended.next() => {
-                    ended.map_err(|_panic| "one of its threads has panicked")??;
+                Some(exit) = self.exits.next() => {
+                    exit.map_err(|_panic| "one of its threads has panicked")??;
                     return Err("one of its threads has ended".into());
                 }
             }
         }
-        let extended = self.takeover.extended_drain();
-        // A replaced process may stay for long, so it still has to obey SIGTERM.
-        let mut terminate = (extended > drain).then(|| signal(SignalKind::terminate())).transpose()?;
+        let extended_drain = self.takeover.extended_drain();
+        // A replaced process may drain for a long time, so it must still handle SIGTERM.
+        let mut terminate = (extended_drain > drain).then(|| signal(SignalKind::terminate())).transpose()?;
         let terminated = async {
             terminate.as_mut()?.recv().await?;
             sleep(drain * 9 / 10).await;
             Some(())
         };
         tokio::select! {
-            () = self.end(Instant::now() + drain.max(extended) - drain / 10) => {}
+            () = self.shut_down(Instant::now() + drain.max(extended_drain) - drain / 10) => {}
             Some(()) = terminated => {}
         }
         Ok(())
     }
 
-    /// Has all threads work by a plan.
-    async fn serve(&mut self, plan: &Arc<Plan>, draining: &CancellationToken) -> Result<(), BoxError> {
-        let sockets = self.sockets.follow(plan, &self.reports);
-        let sockets = sockets.into_iter().zip(self.datagrams.follow(plan, &self.reports));
-        let mut followed = Vec::with_capacity(self.workers.len() + 1);
-        let (done, checked) = oneshot::channel();
-        followed.push(checked);
-        let order = checks::Order { plan: Arc::clone(plan), done };
-        self.checks.send(order).await.map_err(|_gone| "the health check thread has exited")?;
+    /// Sends a plan to all threads and waits until they have applied it.
+    async fn apply_plan(&mut self, plan: &Arc<Plan>, draining: &CancellationToken) -> Result<(), BoxError> {
+        let sockets = self.sockets.reconcile(plan, &self.reports);
+        let sockets = sockets.into_iter().zip(self.datagrams.reconcile(plan, &self.reports));
+        let mut acks = Vec::with_capacity(self.workers.len() + 1);
+        let (done, ack) = oneshot::channel();
+        acks.push(ack);
+        let command = checks::CheckPlanUpdate { plan: Arc::clone(plan), done };
+        self.checks.send(command).await.map_err(|_closed| "the health check thread has exited")?;
         tokio::select! {
             biased;
-            () = self.sockets.succeed(plan) => {}
-            // Whoever waits in the sockets of the old process stays there.
+            () = self.sockets.complete_takeover(plan) => {}
+            // The takeover is incomplete, so pending connections stay with the old process.
             () = draining.cancelled() => return Ok(()),
         }
         for (worker, (sockets, datagrams)) in self.workers.iter().zip(sockets) {
-            let (done, served) = oneshot::channel();
-            followed.push(served);
-            let order = Order::Serve { plan: Arc::clone(plan), sockets, datagrams, done };
-            worker.send(order).await.map_err(|_gone| "a worker has ended")?;
+            let (done, ack) = oneshot::channel();
+            acks.push(ack);
+            let command = WorkerCommand::ApplyPlan { plan: Arc::clone(plan), sockets, datagrams, done };
+            worker.send(command).await.map_err(|_closed| "a worker has ended")?;
         }
-        for done in followed {
+        for done in acks {
             done.await?;
         }
-        self.board.follow(plan);
+        self.scoreboard.apply_plan(plan);
         self.reports.set_bound(&self.sockets.bound, &self.datagrams.bound);
-        plan.unserved().for_each(|(listener, why)| self.reports.listener(listener, Some(why.to_owned())));
-        self.reports.works_by(plan);
+        plan.unserved().for_each(|(listener, reason)| {
+            self.reports.set_listener_failure(listener, Some(reason.to_owned()))
+        });
+        self.reports.set_applied_plan(plan);
         Ok(())
     }
 
-    /// Ends all threads. Members are checked for as long as requests go on.
-    async fn end(self, until: Instant) {
-        let Self { workers, checks, mut ended, .. } = self;
+    /// Drains and stops all threads. Health checks continue until the last worker has exited.
+    async fn shut_down(self, deadline: Instant) {
+        let Self { workers, checks, mut exits, .. } = self;
         for worker in &workers {
-            // One that has ended already has nothing more to do.
-            drop(worker.send(Order::End { until }).await);
+            // The send fails only if the worker has already exited.
+            drop(worker.send(WorkerCommand::Drain { deadline }).await);
         }
         for _ in &workers {
-            ended.next().await;
+            exits.next().await;
         }
         drop(checks);
-        ended.next().await;
+        exits.next().await;
     }
 }
 

@@ -21,34 +21,35 @@ use super::Batch;
 /// A file that has not been written for this long is deleted.
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 3_600);
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Far more than the longest line.
+/// The block size for reading backwards. It must be much larger than the longest line.
 const READ_BYTES: u64 = 256 << 10;
 /// Workers flush once a second, so lines are out of order by less than this.
-const DISORDER: Duration = Duration::from_secs(2);
+const DISORDER_MAX: Duration = Duration::from_secs(2);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-');
 
 #[derive(Debug, Clone)]
 pub(crate) struct LogFiles {
-    folder: PathBuf,
+    dir: PathBuf,
     bytes_max: u64,
 }
 
 impl LogFiles {
     pub(crate) fn new(data_dir: &Path, bytes_max: u64) -> Self {
-        Self { folder: data_dir.join("access-logs"), bytes_max }
+        Self { dir: data_dir.join("access-logs"), bytes_max }
     }
 
     /// A project's current file and the one before it.
     fn paths(&self, project: &str) -> [PathBuf; 2] {
-        ["log", "log.1"].map(|extension| {
-            self.folder.join(format!("{}.{extension}", utf8_percent_encode(project, ESCAPED)))
-        })
+        ["log", "log.1"]
+            .map(|extension| self.dir.join(format!("{}.{extension}", utf8_percent_encode(project, ESCAPED))))
     }
 
     pub(super) async fn run(self, mut batches: mpsc::Receiver<Batch>, dropped: Counter) {
-        let (mut expiry, mut is_failing) = (interval(EXPIRE_INTERVAL), false);
+        let mut expiry = interval(EXPIRE_INTERVAL);
+        let mut is_failing = false;
         loop {
-            let (files, dropped) = (self.clone(), dropped.clone());
+            let files = self.clone();
+            let dropped = dropped.clone();
             let work = tokio::select! {
                 batch = batches.recv() => match batch {
                     Some(batch) => spawn_blocking(move || files.append(&batch).inspect_err(|_| _ = dropped.inc_by(batch.count()))),
@@ -58,7 +59,7 @@ impl LogFiles {
             };
             let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));
             if !is_failing && let Err(error) = &outcome {
-                tracing::warn!(%error, folder = %self.folder.display(), "could not write the access log");
+                tracing::warn!(%error, folder = %self.dir.display(), "could not write the access log");
             }
             is_failing = outcome.is_err();
         }
@@ -68,9 +69,9 @@ impl LogFiles {
     fn append(&self, batch: &Batch) -> io::Result<()> {
         let [current, previous] = self.paths(&batch.project);
         match fs::metadata(&current) {
-            Ok(found) if found.len() >= self.bytes_max => fs::rename(&current, previous)?,
+            Ok(metadata) if metadata.len() >= self.bytes_max => fs::rename(&current, previous)?,
             Ok(_) => {}
-            Err(_missing) => fs::create_dir_all(&self.folder)?,
+            Err(_missing) => fs::create_dir_all(&self.dir)?,
         }
         let mut file = File::options().create(true).read(true).append(true).mode(0o640).open(current)?;
         // A crash or a full disk may have left half a line.
@@ -83,7 +84,7 @@ impl LogFiles {
     }
 
     fn expire(&self) -> io::Result<()> {
-        for file in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
+        for file in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             if file.metadata()?.modified()?.elapsed().is_ok_and(|age| age > RETENTION) {
                 fs::remove_file(file.path())?;
             }
@@ -100,10 +101,10 @@ impl LogFiles {
     ) -> io::Result<Vec<AccessLogEntry>> {
         // Lines begin with their time, so they sort by it.
         let mut newest = BTreeSet::<String>::new();
-        'files: for opened in self.paths(project).map(File::open) {
-            let file = match opened {
+        'files: for result in self.paths(project).map(File::open) {
+            let file = match result {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                opened => opened?,
+                result => result?,
             };
             let mut end = file.metadata()?.len();
             while end > 0 {
@@ -123,11 +124,11 @@ impl LogFiles {
                         newest.pop_first();
                     }
                 }
-                let oldest_kept =
+                let oldest_selected =
                     newest.first().filter(|_| newest.len() == limit).and_then(|line| time_of(line));
-                if oldest_kept
+                if oldest_selected
                     .zip(text.lines().find_map(time_of))
-                    .is_some_and(|(kept, reached)| kept - reached > DISORDER)
+                    .is_some_and(|(selected, block_start)| selected - block_start > DISORDER_MAX)
                 {
                     break 'files;
                 }
@@ -175,8 +176,8 @@ mod tests {
 
     #[test]
     fn tail_has_no_gaps_across_blocks_rotation_and_torn_lines() {
-        let folder = tempfile::tempdir().unwrap();
-        let files = LogFiles::new(folder.path(), 2 * READ_BYTES);
+        let dir = tempfile::tempdir().unwrap();
+        let files = LogFiles::new(dir.path(), 2 * READ_BYTES);
         // Out of order, as several workers write them.
         for number in (0..20_000).map(|number| number ^ 15) {
             let time = format!("2026-01-01T00:00:{:02}.{:03}Z", number / 1_000, number % 1_000);
@@ -188,15 +189,15 @@ mod tests {
             files.append(&Batch { project: "shop".to_owned(), lines: lines.into() }).unwrap();
         }
         let tail = |project, limit| files.tail(project, &["1".to_owned()].into(), limit).unwrap();
-        let kept = tail("shop", usize::MAX);
-        assert!((2_100..4_600).contains(&kept.len()), "{}", kept.len());
+        let entries = tail("shop", usize::MAX);
+        assert!((2_100..4_600).contains(&entries.len()), "{}", entries.len());
         assert!(
-            kept[..kept.len() - 8]
+            entries[..entries.len() - 8]
                 .iter()
                 .zip((0..20_000).rev().step_by(2))
                 .all(|(entry, number)| entry.duration_us == number)
         );
-        assert_eq!(tail("shop", 3), kept[..3]);
+        assert_eq!(tail("shop", 3), entries[..3]);
         assert_eq!(tail("../access-logs/shop", 3), []);
     }
 }

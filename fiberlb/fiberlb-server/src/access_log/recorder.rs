@@ -20,7 +20,8 @@ use crate::proxy::{Failure, Route, Traffic};
 const PATH_BYTES_MAX: usize = 2_048;
 const FIELD_BYTES_MAX: usize = 320;
 
-/// Collects the entry of a connection's current request. It does nothing unless the listener has an access log.
+/// Collects the entry of a connection's current request. It does nothing unless the listener has an access
+/// log.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
     entry: RefCell<Option<Box<Entry>>>,
@@ -31,7 +32,7 @@ pub(crate) struct Recorder {
 #[derive(Debug)]
 struct Entry {
     buffer: Rc<LogBuffer>,
-    began: Instant,
+    started_at: Instant,
     /// The fields that are known at the start.
     fields: Vec<u8>,
     member: Option<SocketAddr>,
@@ -49,13 +50,13 @@ impl Recorder {
             fields.extend_from_slice(
                 route.listener.id.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes(),
             );
-            address(&mut fields, "\",\"client\":\"", client);
+            write_address(&mut fields, "\",\"client\":\"", client);
             if let Some(request) = request {
-                request_fields(&mut fields, request);
+                write_request_fields(&mut fields, request);
             }
             Box::new(Entry {
                 buffer: Rc::clone(buffer),
-                began: Instant::now(),
+                started_at: Instant::now(),
                 fields,
                 member: None,
                 status: 0,
@@ -64,15 +65,15 @@ impl Recorder {
         });
     }
 
-    pub(crate) fn member(&self, address: SocketAddr) {
+    pub(crate) fn set_member(&self, address: SocketAddr) {
         self.update(|entry| entry.member = Some(address));
     }
 
-    pub(crate) fn status(&self, status: u16) {
+    pub(crate) fn set_status(&self, status: u16) {
         self.update(|entry| entry.status = status);
     }
 
-    pub(crate) fn failure(&self, failure: &Failure) {
+    pub(crate) fn set_failure(&self, failure: &Failure) {
         self.update(|entry| entry.error = Failure::NAMES[failure.index()]);
     }
 
@@ -87,20 +88,17 @@ impl Recorder {
         let earlier = self.earlier.replace(total);
         let Some(entry) = self.entry.take() else { return };
         let mut lines = entry.buffer.lines.borrow_mut();
-        timestamp(&mut lines, &mut entry.buffer.second.borrow_mut());
+        write_timestamp(&mut lines, &mut entry.buffer.second.borrow_mut());
         lines.extend_from_slice(&entry.fields);
         if let Some(member) = entry.member {
-            address(&mut lines, ",\"member\":\"", member);
+            write_address(&mut lines, ",\"member\":\"", member);
         }
-        number(&mut lines, ",\"status\":", entry.status);
-        number(&mut lines, ",\"bytes_in\":", total.received - earlier.received);
-        number(&mut lines, ",\"bytes_out\":", total.sent - earlier.sent);
-        number(
-            &mut lines,
-            ",\"duration_us\":",
-            u64::try_from(entry.began.elapsed().as_micros()).unwrap_or(u64::MAX),
-        );
-        text(&mut lines, ",\"error\":\"", entry.error.as_bytes(), FIELD_BYTES_MAX);
+        write_number(&mut lines, ",\"status\":", entry.status);
+        write_number(&mut lines, ",\"bytes_in\":", total.received - earlier.received);
+        write_number(&mut lines, ",\"bytes_out\":", total.sent - earlier.sent);
+        let duration_us = u64::try_from(entry.started_at.elapsed().as_micros()).unwrap_or(u64::MAX);
+        write_number(&mut lines, ",\"duration_us\":", duration_us);
+        write_string(&mut lines, ",\"error\":\"", entry.error.as_bytes(), FIELD_BYTES_MAX);
         lines.extend_from_slice(b"}\n");
         if lines.len() >= BATCH_BYTES {
             drop(lines);
@@ -109,8 +107,9 @@ impl Recorder {
     }
 }
 
-fn request_fields(line: &mut Vec<u8>, request: &Request<'_>) {
-    let (mut referer, mut user_agent) = (&b""[..], &b""[..]);
+fn write_request_fields(line: &mut Vec<u8>, request: &Request<'_>) {
+    let mut referer = &b""[..];
+    let mut user_agent = &b""[..];
     for (name, value) in request.headers() {
         if name.eq_ignore_ascii_case("referer") {
             referer = value;
@@ -118,14 +117,14 @@ fn request_fields(line: &mut Vec<u8>, request: &Request<'_>) {
             user_agent = value;
         }
     }
-    text(line, ",\"method\":\"", request.method.as_bytes(), FIELD_BYTES_MAX);
-    text(line, ",\"host\":\"", request.host.as_bytes(), FIELD_BYTES_MAX);
-    text(line, ",\"path\":\"", request.target.as_bytes(), PATH_BYTES_MAX);
-    text(line, ",\"referer\":\"", referer, FIELD_BYTES_MAX);
-    text(line, ",\"user_agent\":\"", user_agent, FIELD_BYTES_MAX);
+    write_string(line, ",\"method\":\"", request.method.as_bytes(), FIELD_BYTES_MAX);
+    write_string(line, ",\"host\":\"", request.host.as_bytes(), FIELD_BYTES_MAX);
+    write_string(line, ",\"path\":\"", request.target.as_bytes(), PATH_BYTES_MAX);
+    write_string(line, ",\"referer\":\"", referer, FIELD_BYTES_MAX);
+    write_string(line, ",\"user_agent\":\"", user_agent, FIELD_BYTES_MAX);
 }
 
-fn timestamp(line: &mut Vec<u8>, (cached_s, formatted): &mut (u64, String)) {
+fn write_timestamp(line: &mut Vec<u8>, (cached_s, formatted): &mut (u64, String)) {
     let now = UNIX_EPOCH.elapsed().unwrap_or(Duration::ZERO);
     if *cached_s != now.as_secs() || formatted.is_empty() {
         let at = OffsetDateTime::UNIX_EPOCH + now;
@@ -139,26 +138,26 @@ fn timestamp(line: &mut Vec<u8>, (cached_s, formatted): &mut (u64, String)) {
     line.extend_from_slice(b"Z\"");
 }
 
-fn number(line: &mut Vec<u8>, prefix: &str, value: impl itoa::Integer) {
+fn write_number(line: &mut Vec<u8>, prefix: &str, value: impl itoa::Integer) {
     line.extend_from_slice(prefix.as_bytes());
     line.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
-fn address(line: &mut Vec<u8>, prefix: &str, address: SocketAddr) {
+fn write_address(line: &mut Vec<u8>, prefix: &str, address: SocketAddr) {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => [prefix, ".", ".", "."]
             .into_iter()
             .zip(ip.octets())
-            .for_each(|(prefix, octet)| number(line, prefix, octet)),
+            .for_each(|(prefix, octet)| write_number(line, prefix, octet)),
         // Writing to a vector cannot fail.
         IpAddr::V6(ip) => drop(write!(line, "{prefix}[{ip}]")),
     }
-    number(line, ":", address.port());
+    write_number(line, ":", address.port());
     line.push(b'"');
 }
 
 /// Appends an untrusted string, unless it is empty.
-fn text(line: &mut Vec<u8>, prefix: &str, value: &[u8], bytes_max: usize) {
+fn write_string(line: &mut Vec<u8>, prefix: &str, value: &[u8], bytes_max: usize) {
     if value.is_empty() {
         return;
     }
@@ -186,7 +185,7 @@ mod tests {
     fn no_bytes_escape_their_field_even_when_truncated() {
         for (pair, bytes_max) in (0..=u16::MAX).flat_map(|pair| [(pair, 1), (pair, 9)]) {
             let mut line = Vec::new();
-            text(&mut line, "\"", &pair.to_be_bytes(), bytes_max);
+            write_string(&mut line, "\"", &pair.to_be_bytes(), bytes_max);
             let parsed: String = serde_json::from_slice(&line).unwrap();
             assert!(parsed.bytes().chain(line).all(|byte| matches!(byte, b' '..=b'~')));
         }

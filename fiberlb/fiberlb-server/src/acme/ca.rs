@@ -1,10 +1,11 @@
-//! The CA that the configuration names, and who we are to it.
+//! The configured CA and the ACME accounts there.
 //!
-//! Each project has an account of its own there. A CA remembers for weeks that an account has proven a host, and signs for it again without
-//! asking. With one account for all, any project could get certificates for the hosts of the others.
+//! Each project has its own account. A CA caches an account's authorization for a host for weeks, and issues
+//! further certificates without a new challenge. With a shared account, any project could obtain certificates
+//! for the hosts of the others.
 //!
-//! All processes have the same accounts. The key of one is in the records before the CA hears of it: if an answer is lost, or two processes
-//! begin at once, the CA finds the account by the key, and there is no second one.
+//! All processes share the accounts. An account's key is stored before it is registered. If a response is
+//! lost or two processes register at once, the CA finds the account by its key and creates no duplicate.
 
 use std::collections::BTreeMap;
 
@@ -16,34 +17,35 @@ use tokio::sync::Mutex;
 
 use super::{AcmeConfig, error::OrderError, http::Http};
 use crate::{
-    certificates::{Key, Unsealed},
+    certificates::{Key, VaultError},
     editor::{EditError, Editor},
     metadata::{acme::AcmeAccounts, keys},
 };
 
-/// A CA.
+/// A client for one ACME CA.
 pub(super) struct Ca {
-    /// Where it begins.
+    /// The URL of the ACME directory.
     pub(super) directory: String,
     contact: Option<String>,
     http: Http,
-    /// By projects, once they were used.
+    /// The cached accounts, by project.
     accounts: Mutex<BTreeMap<String, Account>>,
 }
 
 impl Ca {
     pub(super) fn new(config: AcmeConfig) -> Result<Self, StartError> {
-        let (contact, http) = (config.contact(), Http::new(config.tls()?));
+        let contact = config.contact();
+        let http = Http::new(config.tls()?);
         Ok(Self { directory: config.directory, contact, http, accounts: Mutex::default() })
     }
 
-    /// The account of a project there, which is made at first use.
+    /// Returns a project's account, registering it on first use.
     pub(super) async fn account(&self, editor: &Editor, project: &str) -> Result<Account, OrderError> {
-        let known = self.accounts.lock().await.get(project).cloned();
-        if let Some(account) = known {
+        let cached = self.accounts.lock().await.get(project).cloned();
+        if let Some(account) = cached {
             return Ok(account);
         }
-        let key = self.key(editor, project).await?;
+        let key = self.account_key(editor, project).await?;
         let signing = instant_acme::Key::from_pkcs8_der(PrivatePkcs8KeyDer::from(key.der()))?;
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.der().to_vec()));
         let builder = Account::builder_with_http(Box::new(self.http.clone()));
@@ -55,24 +57,27 @@ impl Ca {
         Ok(account)
     }
 
-    /// Has the next order of a project begin at the directory again, which may have changed.
+    /// Evicts a project's cached account, so that its next order fetches the directory again, in case it
+    /// changed.
     pub(super) async fn forget(&self, project: &str) {
         self.accounts.lock().await.remove(project);
     }
 
-    /// The key by which the CA knows a project: the one that is in the records, or a new one that is there from now on.
-    async fn key(&self, editor: &Editor, project: &str) -> Result<Key, OrderError> {
-        let (store, vault, place) = (editor.store(), editor.vault(), keys::acme_accounts(project));
+    /// Loads a project's account key, or generates and stores a new one.
+    async fn account_key(&self, editor: &Editor, project: &str) -> Result<Key, OrderError> {
+        let store = editor.store();
+        let vault = editor.vault();
+        let store_key = keys::acme_accounts(project);
         loop {
-            let found = store.get(&place, Version::ABSENT).await.map_err(EditError::from)?;
-            let version = found.as_ref().map_or(Version::ABSENT, |found| found.version);
-            let accounts = found.map(|found| found.decode::<AcmeAccounts>()).transpose();
+            let record = store.get(&store_key, Version::ABSENT).await.map_err(EditError::from)?;
+            let version = record.as_ref().map_or(Version::ABSENT, |record| record.version);
+            let accounts = record.map(|record| record.decode::<AcmeAccounts>()).transpose();
             let mut accounts = accounts.map_err(EditError::from)?.unwrap_or_default();
             if let Some(sealed) = accounts.sealed_keys.get(&self.directory) {
                 match vault.open_account(project, &self.directory, sealed) {
                     Ok(key) => return Ok(key),
-                    Err(Unsealed::NoKeys) => return Err(Unsealed::NoKeys.into()),
-                    // Otherwise there would be no certificates any more once a sealing key is lost.
+                    Err(VaultError::NoKeys) => return Err(VaultError::NoKeys.into()),
+                    // Replace the key. Otherwise a lost sealing key would block all future orders.
                     Err(error) => tracing::warn!(
                         project,
                         directory = self.directory,
@@ -85,9 +90,9 @@ impl Ca {
             let sealed = vault.seal_account(project, &self.directory, &key)?;
             accounts.sealed_keys.insert(self.directory.clone(), sealed);
             let value = encode(&accounts).map_err(EditError::from)?;
-            match store.compare_and_set(&place, version, value).await {
+            match store.compare_and_set(&store_key, version, value).await {
                 Ok(_version) => return Ok(key),
-                // The key of whoever was first counts.
+                // Another process stored a key first. Retry to load it.
                 Err(StoreError::Conflict(_)) => {}
                 Err(error) => return Err(EditError::from(error).into()),
             }
@@ -109,15 +114,19 @@ mod tests {
     };
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn what_one_project_has_proven_counts_for_no_other_one() {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
+    async fn each_project_has_its_own_account_key() {
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
         let editor = Editor::new(ServiceStore::over(Arc::new(store)), Vec::new());
-        let editor = editor.sealing_in(Arc::new(examples::vault()));
-        let (one, other) = (Ca::new(AcmeConfig::default()).unwrap(), Ca::new(AcmeConfig::default()).unwrap());
-        let shop = one.key(&editor, "shop").await.unwrap();
-        let blog = one.key(&editor, "blog").await.unwrap();
-        assert!(shop.der() != blog.der(), "the CA would take them for one");
-        assert!(other.key(&editor, "shop").await.unwrap().der() == shop.der(), "all processes have the same");
+        let editor = editor.with_vault(Arc::new(examples::vault()));
+        let one = Ca::new(AcmeConfig::default()).unwrap();
+        let other = Ca::new(AcmeConfig::default()).unwrap();
+        let shop = one.account_key(&editor, "shop").await.unwrap();
+        let blog = one.account_key(&editor, "blog").await.unwrap();
+        assert!(shop.der() != blog.der(), "projects must not share an account");
+        assert!(
+            other.account_key(&editor, "shop").await.unwrap().der() == shop.der(),
+            "processes share the key"
+        );
     }
 }

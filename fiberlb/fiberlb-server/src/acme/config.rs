@@ -1,4 +1,5 @@
-//! `[acme]`: which CA signs certificates, as the operator says. Projects have no say in it, or they could have this process call any host.
+//! The `[acme]` section, in which the operator chooses the CA. Projects cannot choose it, or they could make
+//! this process connect to any host.
 
 use std::{fs, path::PathBuf};
 
@@ -12,19 +13,20 @@ use rustls::{
 use serde::{Deserialize, Serialize};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
-const CA: &str = "acme.ca";
-/// How a contact is told to a CA.
-const MAIL: &str = "mailto:";
+const CA_CONFIG_KEY: &str = "acme.ca";
+/// ACME contacts are URLs.
+const MAILTO: &str = "mailto:";
 
-/// `[acme]`
+/// The `[acme]` configuration section.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AcmeConfig {
-    /// The URL of the CA's directory. Default: that of Let's Encrypt.
+    /// The URL of the CA's directory. Defaults to Let's Encrypt.
     pub directory: String,
-    /// The mail address at which the CA reaches the operator.
+    /// The operator's email address, for notices from the CA.
     pub contact: Option<String>,
-    /// A file with the root by which the CA's own server is verified. Default: those that the system knows.
+    /// A PEM file with the root certificates for verifying the CA's server. Defaults to the system's trust
+    /// store.
     pub ca: Option<PathBuf>,
 }
 
@@ -51,18 +53,18 @@ impl AcmeConfig {
         }
     }
 
-    /// Looks at the file that it names.
-    pub(crate) fn examine(&self) -> Result<(), ConfigError> {
+    /// Checks that the root certificate file can be loaded.
+    pub(crate) fn check_files(&self) -> Result<(), ConfigError> {
         self.roots().map(drop)
     }
 
     /// The contact as a URL.
     pub(super) fn contact(&self) -> Option<String> {
         let contact = self.contact.as_ref()?;
-        Some(format!("{MAIL}{}", contact.strip_prefix(MAIL).unwrap_or(contact)))
+        Some(format!("{MAILTO}{}", contact.strip_prefix(MAILTO).unwrap_or(contact)))
     }
 
-    /// How the CA's own server is spoken to.
+    /// The TLS configuration for connections to the CA.
     pub(super) fn tls(&self) -> Result<ClientConfig, StartError> {
         let config = ClientConfig::builder_with_provider(default_provider().into());
         let config = config.with_safe_default_protocol_versions()?;
@@ -75,13 +77,13 @@ impl AcmeConfig {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             return Ok(roots);
         };
-        let wrong = |why: String| ConfigError::file(CA, file, why, None);
-        let pem = fs::read(file).map_err(|source| ConfigError::unreadable(CA, file, source))?;
+        let invalid = |reason: String| ConfigError::file(CA_CONFIG_KEY, file, reason, None);
+        let pem = fs::read(file).map_err(|source| ConfigError::unreadable(CA_CONFIG_KEY, file, source))?;
         for certificate in CertificateDer::pem_slice_iter(&pem) {
-            let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
-            roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
+            let certificate = certificate.map_err(|error| invalid(error.to_string()))?;
+            roots.add(certificate).map_err(|error| invalid(error.to_string()))?;
         }
-        if roots.is_empty() { Err(wrong("no PEM certificate found".to_owned())) } else { Ok(roots) }
+        if roots.is_empty() { Err(invalid("no PEM certificate found".to_owned())) } else { Ok(roots) }
     }
 }
 
@@ -90,22 +92,22 @@ mod tests {
     use tempfile::NamedTempFile;
 
     use super::*;
-    use crate::certificates::examples::{ca, web};
+    use crate::certificates::examples::{ca, self_signed};
 
     #[test]
-    fn ca_is_reached_by_https_and_known_by_its_root() {
+    fn directory_must_be_https_and_ca_file_must_hold_roots() {
         AcmeConfig::default().check().unwrap();
-        for wrong in ["", "ca.example", "http://ca.example/directory", "https://"] {
-            let config = AcmeConfig { directory: wrong.to_owned(), ..AcmeConfig::default() };
-            assert!(config.check().unwrap_err().to_string().contains("acme.directory"), "{wrong}");
+        for invalid in ["", "ca.example", "http://ca.example/directory", "https://"] {
+            let config = AcmeConfig { directory: invalid.to_owned(), ..AcmeConfig::default() };
+            assert!(config.check().unwrap_err().to_string().contains("acme.directory"), "{invalid}");
         }
         let file = NamedTempFile::new().unwrap();
         let config = AcmeConfig { ca: Some(file.path().to_owned()), ..AcmeConfig::default() };
-        assert!(config.examine().unwrap_err().to_string().contains("no PEM certificate"));
+        assert!(config.check_files().unwrap_err().to_string().contains("no PEM certificate"));
         fs::write(file.path(), ca("Root", None).pem()).unwrap();
         assert_eq!(config.roots().unwrap().len(), 1);
-        fs::write(file.path(), web(&["a.example"]).1).unwrap();
-        assert!(config.examine().is_err());
+        fs::write(file.path(), self_signed(&["a.example"]).1).unwrap();
+        assert!(config.check_files().is_err());
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Runs one ACME order to completion (RFC 8555 §7).
 //!
-//! What the next process would need is in the record before anything is done with it: the order and the key before the CA may sign, the
-//! answers before the CA asks. So whoever takes over goes on where this one was, and no certificate comes for which there is no key.
+//! State is stored in the record before it is acted on: the order and the key before the CA can issue, and
+//! the challenge responses before the CA validates. Another process can therefore resume the order, and no
+//! certificate is issued whose key is lost.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,18 +17,20 @@ use metadata_store::Version;
 use photon_records::{Progress, unix_ms};
 use uuid::Uuid;
 
-use super::{ca::Ca, dns::DnsChallenges, error::OrderError, http::words, schedule::renewal_unix_ms};
+use super::{
+    ca::Ca, dns::DnsChallenges, error::OrderError, http::describe_problem, schedule::renewal_unix_ms,
+};
 use crate::{
-    certificates::{Facts, Files, Key, Pair},
-    editor::{EditError, Editor, NoteOrder, Step},
-    machines::Machines,
+    certificates::{CertificateInfo, Files, Key, Pair},
+    editor::{EditError, Editor, OrderStep, RecordOrderStep},
+    machines::NodeCache,
     metadata::acme::{AcmeRecord, OrderRecord},
 };
 
-/// How long the machines have until all of them can answer.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
-/// How often the CA is asked how far it is, and for how long. It may want to be asked less often.
-const TIMEOUT: RetryPolicy = RetryPolicy::new()
+/// How long to wait for all nodes to serve the challenges.
+const CHALLENGE_ROLLOUT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How the order's status is polled. The CA may request longer intervals.
+const POLL_POLICY: RetryPolicy = RetryPolicy::new()
     .initial_delay(Duration::from_millis(250))
     .backoff(1.5)
     .timeout(Duration::from_secs(40));
@@ -37,14 +40,15 @@ pub(super) struct OrderTask<'a> {
     pub(super) ca: &'a Ca,
     pub(super) dns: &'a DnsChallenges<'a>,
     pub(super) editor: &'a Editor,
-    pub(super) machines: &'a Machines,
+    pub(super) nodes: &'a NodeCache,
     pub(super) project: &'a str,
     pub(super) certificate: Uuid,
     pub(super) claim: Uuid,
 }
 
 impl OrderTask<'_> {
-    /// Gets a certificate for these hosts from the CA, which `listeners` answer; returns the version since when the record has it.
+    /// Obtains a certificate for the hosts in `acme`, with `listeners` serving the challenges. Returns the
+    /// version at which the certificate was stored.
     pub(super) async fn run(
         &self,
         acme: &AcmeRecord,
@@ -52,51 +56,52 @@ impl OrderTask<'_> {
     ) -> Result<Version, OrderError> {
         Box::pin(self.editor.authorize_order(self.project, acme)).await?;
         let account = self.ca.account(self.editor, self.project).await?;
-        let (mut order, record, key) = self.begin(&account, acme).await?;
+        let (mut order, record, key) = self.resume_or_create(&account, acme).await?;
         let kind = if acme.uses_dns() { ChallengeType::Dns01 } else { ChallengeType::TlsAlpn01 };
-        let answers = answers(&mut order, &kind).await?;
-        let is_asked = !answers.is_empty();
+        let responses = challenge_responses(&mut order, &kind).await?;
+        let has_challenges = !responses.is_empty();
         let pending = match acme.uses_dns() {
-            true => OrderRecord { dns_challenges: self.dns.add(answers).await, ..record.clone() },
-            false => OrderRecord { listeners, answers, ..record.clone() },
+            true => OrderRecord { dns_challenges: self.dns.add(responses).await, ..record.clone() },
+            false => OrderRecord { listeners, answers: responses, ..record.clone() },
         };
-        let version = self.note(Step::Asked(pending)).await?;
-        if is_asked {
+        let version = self.record_step(OrderStep::Placed(pending)).await?;
+        if has_challenges {
             match acme.uses_dns() {
                 true => self.dns.publish().await?,
-                false => self.until_answered(version).await?,
+                false => self.wait_for_nodes(version).await?,
             }
-            invite(&mut order, &kind).await?;
+            start_validation(&mut order, &kind).await?;
         }
         if order.state().status == OrderStatus::Pending
-            && order.poll_ready(&TIMEOUT).await? != OrderStatus::Ready
+            && order.poll_ready(&POLL_POLICY).await? != OrderStatus::Ready
         {
-            return Err(reason(&mut order).await);
+            return Err(validation_error(&mut order).await);
         }
         if order.state().status == OrderStatus::Ready {
-            order.finalize_csr(&key.request(&acme.hosts)?).await?;
+            order.finalize_csr(&key.signing_request(&acme.hosts)?).await?;
         }
-        let signed = order.poll_certificate(&TIMEOUT).await?;
-        self.keep(&signed, key, record.sealed_key).await
+        let issued_pem = order.poll_certificate(&POLL_POLICY).await?;
+        self.store_certificate(&issued_pem, key, record.sealed_key).await
     }
 
-    /// The order that another process has left, or a new one; with the key of the certificate.
-    async fn begin(
+    /// Resumes an unfinished order or creates a new one. Also returns the certificate's private key.
+    async fn resume_or_create(
         &self,
         account: &Account,
         acme: &AcmeRecord,
     ) -> Result<(Order, OrderRecord, Key), OrderError> {
-        let left = acme.order.as_ref().filter(|order| order.directory == self.ca.directory);
-        if let Some(record) = left
+        let unfinished = acme.order.as_ref().filter(|order| order.directory == self.ca.directory);
+        if let Some(record) = unfinished
             && let Ok(key) = self.editor.vault().open(self.certificate, &record.sealed_key)
         {
-            let found = match account.order(record.url.clone()).await.map_err(OrderError::from) {
+            let resumed = match account.order(record.url.clone()).await.map_err(OrderError::from) {
                 Ok(order) => Some(order),
                 Err(order_error) if order_error.failure().is_refused => None,
-                // It may have been signed already, and CAs count how often they sign for the same hosts.
+                // Do not start a new order: this one may have been issued already, and CAs rate-limit
+                // duplicate certificates.
                 Err(order_error) => return Err(order_error),
             };
-            if let Some(mut order) = found
+            if let Some(mut order) = resumed
                 && order.state().status != OrderStatus::Invalid
             {
                 return Ok((order, record.clone(), key));
@@ -106,43 +111,54 @@ impl OrderTask<'_> {
         let sealed_key = self.editor.vault().seal(self.certificate, &key)?;
         let hosts: Vec<_> = acme.hosts.iter().cloned().map(Identifier::Dns).collect();
         let order = account.new_order(&NewOrder::new(&hosts)).await?;
-        let (directory, url) = (self.ca.directory.clone(), order.url().to_owned());
+        let directory = self.ca.directory.clone();
+        let url = order.url().to_owned();
         Ok((order, OrderRecord { directory, url, sealed_key, ..OrderRecord::default() }, key))
     }
 
-    /// Waits until every machine that counts would answer.
-    async fn until_answered(&self, version: Version) -> Result<(), OrderError> {
-        let progress = self.machines.wait_for(version, ANSWERED_WITHIN).await.map_err(EditError::from)?;
+    /// Waits until all live nodes have applied `version`, and so serve the challenges.
+    async fn wait_for_nodes(&self, version: Version) -> Result<(), OrderError> {
+        let progress =
+            self.nodes.wait_for(version, CHALLENGE_ROLLOUT_TIMEOUT).await.map_err(EditError::from)?;
         match progress {
-            Progress { machines: 0, .. } => Err(OrderError::NoMachine),
+            Progress { machines: 0, .. } => Err(OrderError::NoNode),
             Progress { waiting_for, .. } if waiting_for.is_empty() => Ok(()),
-            Progress { waiting_for, .. } => Err(OrderError::Behind(waiting_for.join(", "))),
+            Progress { waiting_for, .. } => Err(OrderError::NodesLagging(waiting_for.join(", "))),
         }
     }
 
-    /// Puts what the CA has signed into the record, if it can be shown.
-    async fn keep(&self, signed: &str, key: Key, sealed_key: String) -> Result<Version, OrderError> {
-        let (files, now_unix_ms) =
-            (Files { certificate: Some(signed.as_bytes()), private_key: None }, unix_ms());
+    /// Validates the issued certificate and stores it in the record.
+    async fn store_certificate(
+        &self,
+        issued_pem: &str,
+        key: Key,
+        sealed_key: String,
+    ) -> Result<Version, OrderError> {
+        let files = Files { certificate: Some(issued_pem.as_bytes()), private_key: None };
+        let now_unix_ms = unix_ms();
         let now_unix_s = i64::try_from(now_unix_ms / 1_000).unwrap_or(i64::MAX);
         let chain = Pair::new(files, Some(Pair { chain: Vec::new(), key }), now_unix_s)?.pem();
-        let renewal_unix_ms = renewal_unix_ms(&Facts::read(&chain), now_unix_ms, rand::random());
-        self.note(Step::Issued { chain, sealed_key, renewal_unix_ms }).await
+        let renewal_unix_ms =
+            renewal_unix_ms(&CertificateInfo::from_pem(&chain), now_unix_ms, rand::random());
+        self.record_step(OrderStep::Issued { chain, sealed_key, renewal_unix_ms }).await
     }
 
-    /// Notes how far the order is, if it is still ours.
-    async fn note(&self, step: Step) -> Result<Version, OrderError> {
-        let change = NoteOrder { certificate: self.certificate, claim: self.claim, step };
-        let (is_ours, version) = self.editor.order(self.project, &change).await?;
-        if is_ours { Ok(version) } else { Err(OrderError::Lost) }
+    /// Records the order's progress. Fails if this process has lost the claim.
+    async fn record_step(&self, step: OrderStep) -> Result<Version, OrderError> {
+        let change = RecordOrderStep { certificate: self.certificate, claim: self.claim, step };
+        let (holds_claim, version) = self.editor.edit_order(self.project, &change).await?;
+        if holds_claim { Ok(version) } else { Err(OrderError::ClaimLost) }
     }
 }
 
-/// What the CA wants to be answered, by hosts. It knows by itself which ones were ours just before.
-async fn answers(order: &mut Order, kind: &ChallengeType) -> Result<BTreeMap<String, String>, OrderError> {
-    let mut answers = BTreeMap::new();
+/// The challenge response for each host that needs validation. Hosts with a valid authorization are skipped.
+async fn challenge_responses(
+    order: &mut Order,
+    kind: &ChallengeType,
+) -> Result<BTreeMap<String, String>, OrderError> {
+    let mut responses = BTreeMap::new();
     if order.state().status != OrderStatus::Pending {
-        return Ok(answers);
+        return Ok(responses);
     }
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
@@ -151,23 +167,25 @@ async fn answers(order: &mut Order, kind: &ChallengeType) -> Result<BTreeMap<Str
         match authorization.status {
             AuthorizationStatus::Valid => continue,
             AuthorizationStatus::Pending => {}
-            _ => return Err(OrderError::refused("an earlier authorization failed".to_owned()).about(&host)),
+            _ => {
+                return Err(OrderError::refused("an earlier authorization failed".to_owned()).for_host(&host));
+            }
         }
         let Some(challenge) = authorization.challenge(kind.clone()) else {
-            let why = if *kind == ChallengeType::Dns01 {
+            let reason = if *kind == ChallengeType::Dns01 {
                 "it does not offer the DNS-01 challenge"
             } else {
                 "it does not offer the TLS-ALPN-01 challenge"
             };
-            return Err(OrderError::refused(why.to_owned()).about(&host));
+            return Err(OrderError::refused(reason.to_owned()).for_host(&host));
         };
-        answers.insert(host, challenge.key_authorization().dns_value());
+        responses.insert(host, challenge.key_authorization().dns_value());
     }
-    Ok(answers)
+    Ok(responses)
 }
 
-/// Has the CA ask for each host.
-async fn invite(order: &mut Order, kind: &ChallengeType) -> Result<(), OrderError> {
+/// Requests validation of each pending challenge.
+async fn start_validation(order: &mut Order, kind: &ChallengeType) -> Result<(), OrderError> {
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
         let mut authorization = authorization?;
@@ -175,24 +193,24 @@ async fn invite(order: &mut Order, kind: &ChallengeType) -> Result<(), OrderErro
             continue;
         }
         let host = authorization.identifier().to_string();
-        // Whoever had the order before may have said so already, which some CAs do not take twice.
+        // A previous process may have requested it already, and some CAs reject a second request.
         if let Some(mut challenge) = authorization.challenge(kind.clone())
             && challenge.status == ChallengeStatus::Pending
         {
-            challenge.set_ready().await.map_err(|error| OrderError::from(error).about(&host))?;
+            challenge.set_ready().await.map_err(|error| OrderError::from(error).for_host(&host))?;
         }
     }
     Ok(())
 }
 
-/// Why the CA does not sign. It says so where it has asked.
-async fn reason(order: &mut Order) -> OrderError {
+/// The reason why an order became invalid, which the CA reports on the failed challenge.
+async fn validation_error(order: &mut Order) -> OrderError {
     let mut authorizations = order.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         let Ok(state) = authorization.refresh().await else { continue };
         let problem = state.challenges.iter().find_map(|challenge| challenge.error.as_ref());
         if let Some(problem) = problem {
-            return OrderError::refused(words(problem)).about(&state.identifier().to_string());
+            return OrderError::refused(describe_problem(problem)).for_host(&state.identifier().to_string());
         }
     }
     OrderError::refused("no reason given".to_owned())

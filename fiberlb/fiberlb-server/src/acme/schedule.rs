@@ -1,175 +1,188 @@
-//! The renewal schedule: when a certificate is ordered, and by which node. Pure.
+//! The renewal schedule: when a certificate is ordered, and by which node. Does no I/O.
 //!
-//! CAs count orders and failures, and who has too many of them gets nothing for hours or days. So every way to an order goes by the time
-//! that is noted in the certificate's record, and no outcome leaves that time in the past.
+//! CAs rate-limit orders and failures, with lockouts of hours or days. Every order therefore waits for the
+//! due time in the certificate's record, and no outcome leaves that time in the past.
 //!
-//! Whoever notes a time goes by its own clock, and one that is months ahead would end all renewals. So a time that lies further ahead than
-//! anybody chooses does not count for ever: see [`Doubts`].
+//! Each process writes times by its own clock, so a clock that is months ahead could stop all renewals. An
+//! implausibly distant time is therefore only honored for a limited period: see [`SuspectTimes`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use crate::{
-    certificates::Facts,
+    certificates::CertificateInfo,
     metadata::acme::{AcmeRecord, ClaimRecord, OrderRecord},
 };
 
-/// Nobody else orders a certificate for so long: more than an order may take.
+/// The lifetime of a claim on an order. Longer than the order timeout.
 const CLAIM_MS: u64 = 150_000;
-/// From the first failure to the next order; after each further one it is twice as long. Let's Encrypt bears five failures in an hour.
-const PAUSE_MS: u64 = 5 * 60_000;
-const PAUSE_MS_MAX: u64 = 6 * 3_600_000;
-/// Nobody chooses a time that lies further ahead, but that at which a certificate is to be renewed. So long CAs can be heeded that want to be
-/// left alone, whose limits are for a week at most.
+/// The delay after the first failure, which doubles with each further one. Let's Encrypt allows five failures
+/// per hour.
+const BACKOFF_MS: u64 = 5 * 60_000;
+const BACKOFF_MS_MAX: u64 = 6 * 3_600_000;
+/// No stored time is further in the future than this, except a renewal time. It is long enough to honor
+/// `Retry-After` for rate limits, which last a week at most.
 const AHEAD_MS_MAX: u64 = 10 * 24 * 3_600_000;
-/// After so many failures in a row, an order is given up that the CA has not refused. That is after 16 hours, and then every 2 days: Let's
-/// Encrypt signs the same hosts five times in a week.
-const FAILURES_OF_AN_ORDER: u32 = 8;
+/// An order that the CA has not rejected is abandoned after this many consecutive failures. That happens
+/// after 16 hours and then every 2 days, within Let's Encrypt's limit of five duplicate certificates per
+/// week.
+const FAILURES_PER_ORDER_MAX: u32 = 8;
 
-/// What is said of a certificate whose CA nobody could answer. It is no failure: the CA was not asked.
-pub(crate) const NOBODY_ANSWERS: &str = "the CA is not asked, as no listener of the project speaks HTTPS that could answer it; the \
+/// The status message when no listener could serve the challenge. It does not count as a failure, because the
+/// CA was not contacted. The text is stored in records and compared.
+pub(crate) const NO_LISTENER_MESSAGE: &str = "the CA is not asked, as no listener of the project speaks HTTPS that could answer it; the \
                                          order begins when there is one";
 
-/// What is said of a certificate that nobody orders, as after the section was taken out of all configurations.
-pub(crate) const NOBODY_ORDERS: &str =
+/// The status message when no process orders a certificate, for example after `[acme]` was removed from every
+/// node.
+pub(crate) const OVERDUE_MESSAGE: &str =
     "renewal is overdue; FiberLB needs an [acme] section in its configuration";
-/// What is due is ordered within minutes, also if much is due at the same time. After so long, nobody does it.
+/// Due certificates are ordered within minutes, even in a burst. A longer delay than this means that no
+/// process is ordering.
 const NEGLECTED_AFTER_MS: u64 = 3_600_000;
 
-/// How it is with a certificate that a CA is to sign and renew.
+/// The renewal state of an ACME certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OrderStatus {
-    Well,
-    /// The CA does not sign it, or cannot be asked.
+    Healthy,
+    /// The CA rejects the order, or the order cannot be placed.
     Failing,
-    /// It is due, and nobody orders it.
+    /// The certificate is overdue, and no process is ordering it.
     Neglected,
 }
 
-/// A certificate that comes from a CA.
+/// The scheduler's view of an ACME certificate.
 #[derive(Debug, Clone)]
 pub(super) struct OrderSpec {
     pub(super) project: String,
     pub(super) id: Uuid,
     pub(super) acme: AcmeRecord,
-    /// When it is to be renewed, by what the certificate itself says; 0: the CA has signed none yet.
-    pub(super) ripe_unix_ms: u64,
+    /// The renewal time derived from the certificate's validity period, or 0 if none was issued yet.
+    pub(super) nominal_renewal_unix_ms: u64,
 }
 
-/// A certificate that is to be ordered now.
+/// A certificate that should be ordered now.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Due {
+pub(super) struct DueOrder {
     pub(super) project: String,
     pub(super) certificate: Uuid,
-    /// The time for it that its record had.
-    pub(super) noted_unix_ms: u64,
+    /// The earliest order time in the record when it was scanned.
+    pub(super) recorded_unix_ms: u64,
 }
 
-/// Times in records that lie too far ahead, and since when this process has seen each of them.
+/// Stored times that are implausibly far in the future, and when this process first saw each.
 ///
-/// It may as well be our own clock that is behind, and the others go on as they should. So such a time counts from then on for as long as a
-/// pause can last. Whoever lives has noted another one by the end of that.
+/// The local clock may be the one that is wrong, while the other processes work correctly. Such a time is
+/// therefore still honored for the longest backoff. By then, a live process would have stored a new one.
 #[derive(Debug, Default)]
-pub(super) struct Doubts(BTreeMap<Uuid, Doubt>);
+pub(super) struct SuspectTimes(BTreeMap<Uuid, SuspectTime>);
 
 #[derive(Debug)]
-struct Doubt {
-    noted_unix_ms: u64,
-    since_unix_ms: u64,
+struct SuspectTime {
+    recorded_unix_ms: u64,
+    first_seen_unix_ms: u64,
 }
 
-/// What there is to do.
+/// The orders to start now, and the time of the next scan.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Schedule {
-    pub(super) due: Vec<Due>,
-    /// When there will be more; `None`: not before something changes.
+    pub(super) due: Vec<DueOrder>,
+    /// When the next order becomes due. `None` if that requires a record to change.
     pub(super) next_unix_ms: Option<u64>,
 }
 
-/// What there is to do for a process that has some orders `under_way`. `answering` are the projects with a listener that speaks HTTPS.
-pub(super) fn agenda(
-    wishes: &[OrderSpec],
-    answering: &BTreeSet<String>,
-    under_way: &BTreeSet<Uuid>,
-    doubts: &mut Doubts,
+/// Decides which orders to start. `in_flight` holds this process's running orders, and `serving_projects` the
+/// projects that have an HTTPS listener.
+pub(super) fn build_schedule(
+    specs: &[OrderSpec],
+    serving_projects: &BTreeSet<String>,
+    in_flight: &BTreeSet<Uuid>,
+    suspect_times: &mut SuspectTimes,
     now_unix_ms: u64,
 ) -> Schedule {
-    doubts.look(wishes, now_unix_ms);
-    let mut agenda = Schedule::default();
-    let mut asked = BTreeSet::new();
-    let hosts = |wish: &OrderSpec| -> Vec<(String, String)> {
-        wish.acme.hosts.iter().map(|host| (wish.project.clone(), host.clone())).collect()
+    suspect_times.update(specs, now_unix_ms);
+    let mut schedule = Schedule::default();
+    let mut busy_hosts = BTreeSet::new();
+    let hosts = |spec: &OrderSpec| -> Vec<(String, String)> {
+        spec.acme.hosts.iter().map(|host| (spec.project.clone(), host.clone())).collect()
     };
-    for wish in wishes {
-        let is_claimed = wish.acme.claim.is_some_and(|claim| claim.until_unix_ms > now_unix_ms);
-        if is_claimed || under_way.contains(&wish.id) {
-            asked.extend(hosts(wish));
+    for spec in specs {
+        let is_claimed = spec.acme.claim.is_some_and(|claim| claim.until_unix_ms > now_unix_ms);
+        if is_claimed || in_flight.contains(&spec.id) {
+            busy_hosts.extend(hosts(spec));
         }
     }
-    for wish in wishes.iter().filter(|wish| !under_way.contains(&wish.id)) {
-        let from = doubts.free_from_unix_ms(wish);
-        if from > now_unix_ms {
-            agenda.next_unix_ms = Some(agenda.next_unix_ms.map_or(from, |next| next.min(from)));
+    for spec in specs.iter().filter(|spec| !in_flight.contains(&spec.id)) {
+        let earliest_unix_ms = suspect_times.earliest_order_unix_ms(spec);
+        if earliest_unix_ms > now_unix_ms {
+            schedule.next_unix_ms =
+                Some(schedule.next_unix_ms.map_or(earliest_unix_ms, |next| next.min(earliest_unix_ms)));
             continue;
         }
-        // That is said once, and looked at again when the listeners change.
-        let is_in_vain = !answering.contains(&wish.project)
-            && wish.acme.failure == NOBODY_ANSWERS
-            && !wish.acme.uses_dns();
-        // A host has one answer at a time, and a CA gives each order another question.
-        let hosts = hosts(wish);
-        if is_in_vain || hosts.iter().any(|host| asked.contains(host)) {
+        // A missing listener is recorded once, and rechecked when the listeners change.
+        let awaits_listener = !serving_projects.contains(&spec.project)
+            && spec.acme.failure == NO_LISTENER_MESSAGE
+            && !spec.acme.uses_dns();
+        // A host can serve only one challenge at a time, and each order has a different one.
+        let hosts = hosts(spec);
+        if awaits_listener || hosts.iter().any(|host| busy_hosts.contains(host)) {
             continue;
         }
-        asked.extend(hosts);
-        let (project, noted_unix_ms) = (wish.project.clone(), wish.acme.free_from_unix_ms());
-        agenda.due.push(Due { project, certificate: wish.id, noted_unix_ms });
+        busy_hosts.extend(hosts);
+        let project = spec.project.clone();
+        let recorded_unix_ms = spec.acme.earliest_order_unix_ms();
+        schedule.due.push(DueOrder { project, certificate: spec.id, recorded_unix_ms });
     }
-    agenda
+    schedule
 }
 
-impl Doubts {
-    /// Goes by what the records say now.
-    fn look(&mut self, wishes: &[OrderSpec], now_unix_ms: u64) {
+impl SuspectTimes {
+    /// Updates the set from the current records.
+    fn update(&mut self, specs: &[OrderSpec], now_unix_ms: u64) {
         let latest = now_unix_ms.saturating_add(AHEAD_MS_MAX);
-        let doubted = wishes.iter().filter_map(|wish| {
-            let noted_unix_ms = wish.acme.free_from_unix_ms();
-            if noted_unix_ms <= latest.max(wish.ripe_unix_ms) {
+        let suspects = specs.iter().filter_map(|spec| {
+            let recorded_unix_ms = spec.acme.earliest_order_unix_ms();
+            if recorded_unix_ms <= latest.max(spec.nominal_renewal_unix_ms) {
                 return None;
             }
-            let known = self.0.get(&wish.id).filter(|known| known.noted_unix_ms == noted_unix_ms);
+            let previous =
+                self.0.get(&spec.id).filter(|previous| previous.recorded_unix_ms == recorded_unix_ms);
             // Our clock may have been set back meanwhile.
-            let since_unix_ms = known.map_or(now_unix_ms, |known| known.since_unix_ms.min(now_unix_ms));
-            Some((wish.id, Doubt { noted_unix_ms, since_unix_ms }))
+            let first_seen_unix_ms =
+                previous.map_or(now_unix_ms, |previous| previous.first_seen_unix_ms.min(now_unix_ms));
+            Some((spec.id, SuspectTime { recorded_unix_ms, first_seen_unix_ms }))
         });
-        self.0 = doubted.collect();
+        self.0 = suspects.collect();
     }
 
-    /// From when on somebody may order a certificate.
-    fn free_from_unix_ms(&self, wish: &OrderSpec) -> u64 {
-        let Some(doubt) = self.0.get(&wish.id) else { return wish.acme.free_from_unix_ms() };
-        let pause =
-            if wish.acme.barred_until_unix_ms > doubt.since_unix_ms { AHEAD_MS_MAX } else { PAUSE_MS_MAX };
-        // As long as the longest pause, with what chance adds to it.
-        doubt.since_unix_ms.saturating_add(pause / 10 * 11).max(wish.ripe_unix_ms)
+    /// The earliest time at which the certificate may be ordered, with a suspect time capped.
+    fn earliest_order_unix_ms(&self, spec: &OrderSpec) -> u64 {
+        let Some(suspect) = self.0.get(&spec.id) else { return spec.acme.earliest_order_unix_ms() };
+        let backoff_ms = if spec.acme.barred_until_unix_ms > suspect.first_seen_unix_ms {
+            AHEAD_MS_MAX
+        } else {
+            BACKOFF_MS_MAX
+        };
+        // The longest backoff, plus the maximum jitter.
+        suspect.first_seen_unix_ms.saturating_add(backoff_ms / 10 * 11).max(spec.nominal_renewal_unix_ms)
     }
 }
 
-/// Why there is no certificate, for the record.
+/// An order failure, to be stored in the record.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Failure {
-    pub(crate) why: String,
-    /// The CA has said no, and the order is worth nothing any more.
+    pub(crate) reason: String,
+    /// The CA rejected the order permanently, so it cannot be resumed.
     pub(crate) is_refused: bool,
-    /// The CA has said when to come back; 0: it has not.
+    /// The time from the CA's `Retry-After`, or 0.
     pub(crate) barred_until_unix_ms: u64,
 }
 
 impl AcmeRecord {
-    /// What there is to do once people have asked for these hosts, also if they had before. The order begins at once, unless the CA wants to
-    /// be left alone.
-    pub(crate) fn asked(self, hosts: Vec<String>, now_unix_ms: u64) -> Self {
+    /// The record after a user requests a certificate for `hosts`, for the first time or again. The order is
+    /// due immediately, unless a `Retry-After` is still in effect.
+    pub(crate) fn requested(self, hosts: Vec<String>, now_unix_ms: u64) -> Self {
         let latest = now_unix_ms.saturating_add(AHEAD_MS_MAX);
         let barred_until_unix_ms =
             Some(self.barred_until_unix_ms).filter(|until| *until <= latest).unwrap_or_default();
@@ -188,31 +201,32 @@ impl AcmeRecord {
         }
     }
 
-    /// When somebody may order it next.
-    fn free_from_unix_ms(&self) -> u64 {
+    /// The due time or the claim's expiry, whichever is later.
+    fn earliest_order_unix_ms(&self) -> u64 {
         self.due_unix_ms.max(self.claim.map_or(0, |claim| claim.until_unix_ms))
     }
 
-    pub(crate) fn standing(&self, now_unix_ms: u64) -> OrderStatus {
-        let late_ms = now_unix_ms.saturating_sub(self.free_from_unix_ms());
+    pub(crate) fn order_status(&self, now_unix_ms: u64) -> OrderStatus {
+        let late_ms = now_unix_ms.saturating_sub(self.earliest_order_unix_ms());
         match self.failure.as_str() {
-            // It waits for a listener.
-            NOBODY_ANSWERS => OrderStatus::Failing,
+            // The order is waiting for a listener.
+            NO_LISTENER_MESSAGE => OrderStatus::Failing,
             _ if late_ms > NEGLECTED_AFTER_MS => OrderStatus::Neglected,
-            "" => OrderStatus::Well,
+            "" => OrderStatus::Healthy,
             _ => OrderStatus::Failing,
         }
     }
 
-    /// The same in the hands of somebody who orders it now; `None`: it is not due, or somebody else does. A time that was `looked_at` does not
-    /// count, even if it lies ahead.
-    pub(crate) fn claimed(self, by: Uuid, looked_at_unix_ms: u64, now_unix_ms: u64) -> Option<Self> {
-        let from = self.free_from_unix_ms();
-        if from > now_unix_ms && from != looked_at_unix_ms {
+    /// The record with a new claim, or `None` if the order is not due or is already claimed. A future time
+    /// that equals `observed_unix_ms` is ignored, because the scheduler has already seen it and found the
+    /// order due.
+    pub(crate) fn claimed(self, claim_id: Uuid, observed_unix_ms: u64, now_unix_ms: u64) -> Option<Self> {
+        let earliest_unix_ms = self.earliest_order_unix_ms();
+        if earliest_unix_ms > now_unix_ms && earliest_unix_ms != observed_unix_ms {
             return None;
         }
-        let claim = Some(ClaimRecord { by, until_unix_ms: now_unix_ms.saturating_add(CLAIM_MS) });
-        let failure = if self.failure == NOBODY_ANSWERS { String::new() } else { self.failure };
+        let claim = Some(ClaimRecord { by: claim_id, until_unix_ms: now_unix_ms.saturating_add(CLAIM_MS) });
+        let failure = if self.failure == NO_LISTENER_MESSAGE { String::new() } else { self.failure };
         Some(Self {
             due_unix_ms: self.due_unix_ms.min(now_unix_ms),
             barred_until_unix_ms: self.barred_until_unix_ms.min(now_unix_ms),
@@ -222,11 +236,11 @@ impl AcmeRecord {
         })
     }
 
-    pub(crate) fn is_claimed_by(&self, by: Uuid) -> bool {
-        self.claim.is_some_and(|claim| claim.by == by)
+    pub(crate) fn is_claimed_by(&self, claim_id: Uuid) -> bool {
+        self.claim.is_some_and(|claim| claim.by == claim_id)
     }
 
-    /// The certificate is there, and is ordered next to renew it.
+    /// The record after issuance, with the next order due at the renewal time.
     pub(crate) fn issued(self, renewal_unix_ms: u64) -> Self {
         Self {
             hosts: self.hosts,
@@ -236,23 +250,24 @@ impl AcmeRecord {
         }
     }
 
-    /// The order has come to nothing. `random` keeps those apart that have failed together.
+    /// The record after a failure, with exponential backoff. `random` adds jitter, to spread out orders that
+    /// failed together.
     pub(crate) fn failed(self, failure: &Failure, now_unix_ms: u64, random: u64) -> Self {
         let failures = self.failures.saturating_add(1);
         let doublings = failures.saturating_sub(1).min(16);
-        let pause = (PAUSE_MS << doublings).min(PAUSE_MS_MAX);
-        let pause = pause + random % (pause / 10);
+        let backoff_ms = (BACKOFF_MS << doublings).min(BACKOFF_MS_MAX);
+        let backoff_ms = backoff_ms + random % (backoff_ms / 10);
         let latest = now_unix_ms.saturating_add(AHEAD_MS_MAX);
         let barred_until_unix_ms = self.barred_until_unix_ms.max(failure.barred_until_unix_ms).min(latest);
-        let is_given_up = failure.is_refused || failures.is_multiple_of(FAILURES_OF_AN_ORDER);
-        let order = self.order.filter(|_order| !is_given_up);
+        let is_abandoned = failure.is_refused || failures.is_multiple_of(FAILURES_PER_ORDER_MAX);
+        let order = self.order.filter(|_order| !is_abandoned);
         Self {
-            due_unix_ms: now_unix_ms.saturating_add(pause).max(barred_until_unix_ms),
+            due_unix_ms: now_unix_ms.saturating_add(backoff_ms).max(barred_until_unix_ms),
             barred_until_unix_ms,
             failures,
-            failure: failure.why.clone(),
+            failure: failure.reason.clone(),
             claim: None,
-            // Whoever goes on with it asks for the answers again.
+            // The process that resumes the order fetches the challenges again.
             order: order.map(|order| OrderRecord {
                 listeners: BTreeSet::new(),
                 answers: Default::default(),
@@ -263,24 +278,26 @@ impl AcmeRecord {
     }
 }
 
-/// When a certificate begins, and for how long it lasts.
-fn life_ms(facts: &Facts) -> (u64, u64) {
+/// The start and the length of a certificate's validity period.
+fn validity_ms(facts: &CertificateInfo) -> (u64, u64) {
     let unix_ms = |unix_s: i64| u64::try_from(unix_s).unwrap_or_default().saturating_mul(1_000);
     let from = unix_ms(facts.not_before_unix_s);
     (from, unix_ms(facts.not_after_unix_s).saturating_sub(from))
 }
 
-/// When two thirds of a certificate's time are over.
-pub(super) fn ripe_unix_ms(facts: &Facts) -> u64 {
-    let (from, lifetime) = life_ms(facts);
+/// The time at which two thirds of a certificate's lifetime have passed.
+pub(super) fn nominal_renewal_unix_ms(facts: &CertificateInfo) -> u64 {
+    let (from, lifetime) = validity_ms(facts);
     from.saturating_add(lifetime / 3 * 2)
 }
 
-/// When a certificate is renewed: after two thirds of its time, or a little earlier, as many may have begun together.
-pub(super) fn renewal_unix_ms(facts: &Facts, now_unix_ms: u64, random: u64) -> u64 {
-    let (_, lifetime) = life_ms(facts);
-    let renewal = ripe_unix_ms(facts).saturating_sub(random % (lifetime / 20 + 1));
-    // If our clock and the CA's are apart, the next certificate would be due as well, and the next.
+/// The renewal time: two thirds of the lifetime, minus jitter to spread out certificates that were issued
+/// together.
+pub(super) fn renewal_unix_ms(facts: &CertificateInfo, now_unix_ms: u64, random: u64) -> u64 {
+    let (_, lifetime) = validity_ms(facts);
+    let renewal = nominal_renewal_unix_ms(facts).saturating_sub(random % (lifetime / 20 + 1));
+    // Enforce a minimum delay. If the local clock is far ahead of the CA's, every new certificate would
+    // otherwise be due immediately.
     renewal.max(now_unix_ms.saturating_add((lifetime / 10).min(AHEAD_MS_MAX)))
 }
 
@@ -291,76 +308,92 @@ mod tests {
     const NOW: u64 = 1_800_000_000_000;
     const DAY_MS: u64 = 24 * 3_600_000;
 
-    fn wish(project: &str, hosts: &[&str], due_unix_ms: u64) -> OrderSpec {
+    fn order_spec(project: &str, hosts: &[&str], due_unix_ms: u64) -> OrderSpec {
         let hosts = hosts.iter().map(|&host| host.to_owned()).collect();
         let acme = AcmeRecord { hosts, due_unix_ms, ..AcmeRecord::default() };
-        OrderSpec { project: project.to_owned(), id: Uuid::now_v7(), acme, ripe_unix_ms: 0 }
+        OrderSpec { project: project.to_owned(), id: Uuid::now_v7(), acme, nominal_renewal_unix_ms: 0 }
     }
 
-    /// What there is to do for a process that has just started.
-    fn first(wishes: &[OrderSpec], answering: &BTreeSet<String>, under_way: &[Uuid]) -> Schedule {
-        agenda(wishes, answering, &under_way.iter().copied().collect(), &mut Doubts::default(), NOW)
+    /// The schedule of a process that has just started.
+    fn initial_schedule(
+        specs: &[OrderSpec],
+        serving_projects: &BTreeSet<String>,
+        in_flight: &[Uuid],
+    ) -> Schedule {
+        build_schedule(
+            specs,
+            serving_projects,
+            &in_flight.iter().copied().collect(),
+            &mut SuspectTimes::default(),
+            NOW,
+        )
     }
 
-    fn ids(agenda: &Schedule) -> Vec<Uuid> {
-        agenda.due.iter().map(|due| due.certificate).collect()
+    fn ids(schedule: &Schedule) -> Vec<Uuid> {
+        schedule.due.iter().map(|due| due.certificate).collect()
     }
 
-    fn answering(projects: &[&str]) -> BTreeSet<String> {
+    fn project_set(projects: &[&str]) -> BTreeSet<String> {
         projects.iter().map(|&project| project.to_owned()).collect()
     }
 
     #[test]
-    fn one_process_at_a_time_orders_and_another_one_takes_over_from_the_dead() {
-        let (one, other) = (Uuid::now_v7(), Uuid::now_v7());
-        let free = wish("shop", &["a.example"], NOW).acme;
+    fn claim_is_exclusive_until_it_expires() {
+        let one = Uuid::now_v7();
+        let other = Uuid::now_v7();
+        let free = order_spec("shop", &["a.example"], NOW).acme;
         assert_eq!(free.clone().claimed(one, 0, NOW - 1), None);
         let claimed = free.claimed(one, 0, NOW).unwrap();
         assert!(claimed.is_claimed_by(one) && !claimed.is_claimed_by(other));
         assert_eq!(claimed.clone().claimed(other, NOW, NOW + CLAIM_MS - 1), None);
         let order = Some(OrderRecord { url: "o".to_owned(), ..OrderRecord::default() });
-        let taken = AcmeRecord { order, ..claimed }.claimed(other, 0, NOW + CLAIM_MS).unwrap();
-        assert!(taken.is_claimed_by(other) && taken.order.is_some(), "it goes on with the order");
+        let taken_over = AcmeRecord { order, ..claimed }.claimed(other, 0, NOW + CLAIM_MS).unwrap();
+        assert!(
+            taken_over.is_claimed_by(other) && taken_over.order.is_some(),
+            "the new claimant resumes the order"
+        );
     }
 
     #[test]
-    fn only_what_is_due_and_can_be_answered_is_ordered() {
-        let (due, later) = (wish("shop", &["a.example"], NOW), wish("shop", &["b.example"], NOW + 5));
-        let mut deaf = wish("blog", &["c.example"], NOW);
-        let all = |deaf: &OrderSpec| [due.clone(), later.clone(), deaf.clone()];
-        let shop = answering(&["shop"]);
-        let agenda = first(&all(&deaf), &shop, &[]);
-        assert_eq!((agenda.next_unix_ms, ids(&agenda)), (Some(NOW + 5), vec![due.id, deaf.id]));
-        deaf.acme.failure = NOBODY_ANSWERS.to_owned();
-        assert_eq!(ids(&first(&all(&deaf), &shop, &[])), [due.id]);
-        let both = answering(&["shop", "blog"]);
-        assert_eq!(ids(&first(&all(&deaf), &both, &[due.id])), [deaf.id]);
-        let begun = deaf.acme.claimed(Uuid::now_v7(), 0, NOW).unwrap();
-        assert_eq!(begun.failure, "");
+    fn schedule_skips_future_orders_and_those_awaiting_a_listener() {
+        let due = order_spec("shop", &["a.example"], NOW);
+        let later = order_spec("shop", &["b.example"], NOW + 5);
+        let mut no_listener = order_spec("blog", &["c.example"], NOW);
+        let all = |no_listener: &OrderSpec| [due.clone(), later.clone(), no_listener.clone()];
+        let shop = project_set(&["shop"]);
+        let schedule = initial_schedule(&all(&no_listener), &shop, &[]);
+        assert_eq!((schedule.next_unix_ms, ids(&schedule)), (Some(NOW + 5), vec![due.id, no_listener.id]));
+        no_listener.acme.failure = NO_LISTENER_MESSAGE.to_owned();
+        assert_eq!(ids(&initial_schedule(&all(&no_listener), &shop, &[])), [due.id]);
+        let both = project_set(&["shop", "blog"]);
+        assert_eq!(ids(&initial_schedule(&all(&no_listener), &both, &[due.id])), [no_listener.id]);
+        let claimed = no_listener.acme.claimed(Uuid::now_v7(), 0, NOW).unwrap();
+        assert_eq!(claimed.failure, "");
     }
 
     #[test]
-    fn host_is_asked_for_by_one_order_of_its_project_at_a_time() {
-        let (one, other) =
-            (wish("shop", &["a.example"], NOW), wish("shop", &["a.example", "www.a.example"], NOW));
-        let stranger = wish("blog", &["a.example"], NOW);
-        let projects = answering(&["shop", "blog"]);
-        let all = [one.clone(), other.clone(), stranger.clone()];
-        let due = |under_way: &[Uuid]| ids(&first(&all, &projects, under_way));
-        assert_eq!(due(&[]), [one.id, stranger.id]);
-        assert_eq!(due(&[one.id]), [stranger.id]);
-        assert!(due(&[other.id, stranger.id]).is_empty());
+    fn orders_for_same_project_and_host_are_serialized() {
+        let one = order_spec("shop", &["a.example"], NOW);
+        let other = order_spec("shop", &["a.example", "www.a.example"], NOW);
+        let other_project = order_spec("blog", &["a.example"], NOW);
+        let projects = project_set(&["shop", "blog"]);
+        let all = [one.clone(), other.clone(), other_project.clone()];
+        let due = |in_flight: &[Uuid]| ids(&initial_schedule(&all, &projects, in_flight));
+        assert_eq!(due(&[]), [one.id, other_project.id]);
+        assert_eq!(due(&[one.id]), [other_project.id]);
+        assert!(due(&[other.id, other_project.id]).is_empty());
     }
 
     #[test]
-    fn failures_are_further_and_further_apart_and_ca_is_left_alone_when_it_says_so() {
-        let mut acme = wish("shop", &["a.example"], NOW).acme;
-        let failure = Failure { why: "no".to_owned(), ..Failure::default() };
-        let (mut now, mut in_first_hour) = (NOW, 1);
+    fn failures_back_off_and_honor_retry_after() {
+        let mut acme = order_spec("shop", &["a.example"], NOW).acme;
+        let failure = Failure { reason: "no".to_owned(), ..Failure::default() };
+        let mut now = NOW;
+        let mut in_first_hour = 1;
         for _ in 0..40 {
             let random = u64::from(acme.failures) * 7_919;
             acme = acme.failed(&failure, now, random);
-            assert!((PAUSE_MS..=PAUSE_MS_MAX / 10 * 11).contains(&(acme.due_unix_ms - now)));
+            assert!((BACKOFF_MS..=BACKOFF_MS_MAX / 10 * 11).contains(&(acme.due_unix_ms - now)));
             now = acme.due_unix_ms;
             in_first_hour += u32::from(now < NOW + 3_600_000);
         }
@@ -369,80 +402,91 @@ mod tests {
         let busy = Failure { barred_until_unix_ms: now + DAY_MS, ..failure };
         let barred = acme.failed(&busy, now, 0);
         assert_eq!(barred.due_unix_ms, now + DAY_MS);
-        let again = barred.asked(vec!["b.example".to_owned()], now + 1);
+        let again = barred.requested(vec!["b.example".to_owned()], now + 1);
         assert_eq!((again.due_unix_ms, again.failure.as_str()), (now + DAY_MS, "no"));
-        let later = again.asked(vec!["b.example".to_owned()], now + DAY_MS);
+        let later = again.requested(vec!["b.example".to_owned()], now + DAY_MS);
         assert_eq!((later.due_unix_ms, later.failure.as_str(), later.failures), (now + DAY_MS, "", 0));
     }
 
-    /// Another process has noted it whose clock is months ahead.
+    /// The time was stored by a process whose clock is months ahead.
     #[test]
-    fn time_that_lies_too_far_ahead_counts_for_no_longer_than_a_pause() {
-        let (shop, mut doubts) = (answering(&["shop"]), Doubts::default());
-        let mut look = |wish: &OrderSpec, now| {
-            agenda(std::slice::from_ref(wish), &shop, &BTreeSet::new(), &mut doubts, now)
+    fn far_future_due_time_is_capped_at_max_backoff() {
+        let shop = project_set(&["shop"]);
+        let mut suspect_times = SuspectTimes::default();
+        let mut scan = |spec: &OrderSpec, now| {
+            build_schedule(std::slice::from_ref(spec), &shop, &BTreeSet::new(), &mut suspect_times, now)
         };
-        let late = wish("shop", &["a.example"], NOW + 100 * DAY_MS);
-        let at = look(&late, NOW).next_unix_ms.unwrap();
-        assert_eq!(at, NOW + PAUSE_MS_MAX / 10 * 11);
-        assert_eq!(look(&late, at - 1).next_unix_ms, Some(at));
-        let due = look(&late, at).due.pop().unwrap();
-        let claimed = late.acme.clone().claimed(due.certificate, due.noted_unix_ms, at).unwrap();
-        assert_eq!(claimed.clone().claimed(Uuid::now_v7(), due.noted_unix_ms, at), None, "one is enough");
+        let late = order_spec("shop", &["a.example"], NOW + 100 * DAY_MS);
+        let at = scan(&late, NOW).next_unix_ms.unwrap();
+        assert_eq!(at, NOW + BACKOFF_MS_MAX / 10 * 11);
+        assert_eq!(scan(&late, at - 1).next_unix_ms, Some(at));
+        let due = scan(&late, at).due.pop().unwrap();
+        let claimed = late.acme.clone().claimed(due.certificate, due.recorded_unix_ms, at).unwrap();
+        assert_eq!(
+            claimed.clone().claimed(Uuid::now_v7(), due.recorded_unix_ms, at),
+            None,
+            "a second claim must fail"
+        );
         assert!(claimed.failed(&Failure::default(), at, 0).due_unix_ms < at + DAY_MS);
 
-        // If it is our clock that is behind, the others note a new time before that.
+        // If the local clock is behind instead, the other processes store a new time before the cap.
         let later = OrderSpec {
             acme: AcmeRecord { due_unix_ms: NOW + 101 * DAY_MS, ..late.acme.clone() },
             ..late.clone()
         };
-        assert_eq!(look(&later, at).next_unix_ms, Some(at + PAUSE_MS_MAX / 10 * 11));
+        assert_eq!(scan(&later, at).next_unix_ms, Some(at + BACKOFF_MS_MAX / 10 * 11));
         let barred = AcmeRecord { barred_until_unix_ms: NOW + 100 * DAY_MS, ..late.acme.clone() };
-        assert_eq!(barred.clone().asked(Vec::new(), NOW).due_unix_ms, NOW, "people may ask at once");
-        assert!(look(&OrderSpec { acme: barred, ..late }, at).next_unix_ms.unwrap() >= at + AHEAD_MS_MAX);
+        assert_eq!(
+            barred.clone().requested(Vec::new(), NOW).due_unix_ms,
+            NOW,
+            "a new request is due immediately"
+        );
+        assert!(scan(&OrderSpec { acme: barred, ..late }, at).next_unix_ms.unwrap() >= at + AHEAD_MS_MAX);
     }
 
     #[test]
-    fn certificate_itself_says_how_far_ahead_its_renewal_may_be() {
-        let shop = answering(&["shop"]);
+    fn validity_period_bounds_the_renewal_time() {
+        let shop = project_set(&["shop"]);
         let next = |due_unix_ms| {
-            let issued =
-                OrderSpec { ripe_unix_ms: NOW + 60 * DAY_MS, ..wish("shop", &["a.example"], due_unix_ms) };
-            first(&[issued], &shop, &[]).next_unix_ms.unwrap()
+            let issued = OrderSpec {
+                nominal_renewal_unix_ms: NOW + 60 * DAY_MS,
+                ..order_spec("shop", &["a.example"], due_unix_ms)
+            };
+            initial_schedule(&[issued], &shop, &[]).next_unix_ms.unwrap()
         };
         assert_eq!(next(NOW + 58 * DAY_MS), NOW + 58 * DAY_MS);
         assert_eq!(next(NOW + 95 * DAY_MS), NOW + 60 * DAY_MS);
     }
 
     #[test]
-    fn order_outlives_a_failure_unless_the_ca_has_refused_it() {
+    fn order_survives_transient_failures_up_to_a_limit() {
         let order = OrderRecord {
             url: "o".to_owned(),
             answers: [("a.example".to_owned(), "x".to_owned())].into(),
             ..OrderRecord::default()
         };
-        let acme = AcmeRecord { order: Some(order), ..wish("shop", &["a.example"], NOW).acme };
-        let kept = acme.clone().failed(&Failure::default(), NOW, 0).order.unwrap();
-        assert!(kept.url == "o" && kept.answers.is_empty());
+        let acme = AcmeRecord { order: Some(order), ..order_spec("shop", &["a.example"], NOW).acme };
+        let retained = acme.clone().failed(&Failure::default(), NOW, 0).order.unwrap();
+        assert!(retained.url == "o" && retained.answers.is_empty());
         let refused = Failure { is_refused: true, ..Failure::default() };
         assert_eq!(acme.clone().failed(&refused, NOW, 0).order, None);
-        let often = (0..FAILURES_OF_AN_ORDER).fold(acme, |acme, number| {
+        let exhausted = (0..FAILURES_PER_ORDER_MAX).fold(acme, |acme, number| {
             assert!(acme.order.is_some(), "{number} failures");
             acme.failed(&Failure::default(), NOW, 0)
         });
-        assert_eq!(often.order, None, "it would never come to anything");
+        assert_eq!(exhausted.order, None, "the order should be abandoned");
     }
 
     #[test]
-    fn certificate_is_renewed_when_a_third_of_its_time_is_left() {
-        let day = |unix_ms: u64| i64::try_from(unix_ms / 1_000).unwrap();
-        let facts = Facts {
-            not_before_unix_s: day(NOW),
-            not_after_unix_s: day(NOW + 90 * DAY_MS),
-            ..Facts::default()
+    fn renewal_is_due_after_two_thirds_of_lifetime() {
+        let unix_s = |unix_ms: u64| i64::try_from(unix_ms / 1_000).unwrap();
+        let facts = CertificateInfo {
+            not_before_unix_s: unix_s(NOW),
+            not_after_unix_s: unix_s(NOW + 90 * DAY_MS),
+            ..CertificateInfo::default()
         };
         assert_eq!(renewal_unix_ms(&facts, NOW, 0), NOW + 60 * DAY_MS);
-        assert_eq!(ripe_unix_ms(&facts), NOW + 60 * DAY_MS);
+        assert_eq!(nominal_renewal_unix_ms(&facts), NOW + 60 * DAY_MS);
         for random in [1, u64::MAX / 3, u64::MAX] {
             let renewal = renewal_unix_ms(&facts, NOW, random);
             assert!((NOW + 55 * DAY_MS..=NOW + 60 * DAY_MS).contains(&renewal), "{random}");

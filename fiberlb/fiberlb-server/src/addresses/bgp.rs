@@ -1,12 +1,15 @@
-//! Addresses that all machines have at once. They tell their routers by BGP, and the routers spread the clients over them.
+//! Anycast addresses. All nodes hold them and advertise them over BGP, and the routers spread the clients
+//! across the nodes.
 //!
-//! A router knows an address of a machine only while somebody answers there. `served` says which addresses the workers serve, `loopback` has
-//! them, and then each `neighbor` tells its router. When the process ends, the routers are told first, and have a moment for it. The workers
-//! close their sockets after that.
+//! A node advertises an address only while it serves it. `advertised` determines which addresses the workers
+//! serve, `loopback` assigns them to the loopback interface, and each `neighbor` then announces them to its
+//! router. At shutdown, the sessions are closed first and the routers get time to converge. Only then do the
+//! workers close their sockets.
 //!
-//! Nothing has to be found out when a machine is lost. Its connections end with its process, or its router hears nothing for the hold time, and
-//! then sends the clients elsewhere. For the same reason nobody here asks routers to be patient (RFC 4724): a new process gets the connections
-//! of the old one instead, and no router notices.
+//! A failed node needs no detection here. Either its BGP connections close with the process or the router's
+//! hold timer expires, and the router then reroutes the clients. For the same reason, graceful restart
+//! (RFC 4724) is not used. Instead, a new process inherits the old one's connections, and routers do not
+//! notice.
 
 mod advertised;
 mod config;
@@ -37,62 +40,71 @@ use tokio_util::sync::CancellationToken;
 pub use self::config::{BgpConfig, NeighborConfig};
 use self::{
     advertised::Advertised,
-    connections::{Connections, shut},
-    loopback::{LENT_AGAIN_EVERY, Loopback, lent},
-    neighbor::{Addresses, Neighbor, Pair},
+    connections::{Connections, shut_down},
+    loopback::{Loopback, RENEW_INTERVAL, expiring_addresses},
+    neighbor::{Addresses, Neighbor, Peering},
     status::{SessionStatus, Sessions},
 };
 use super::handover::HandoverFile;
 use crate::{config::Config, plan::Plan, reports::Reports};
 
-/// Where routers listen.
-const PORT: u16 = 179;
-/// The part of the time for the process's end that routers have to send clients elsewhere.
-const MOMENT: u32 = 20;
+const BGP_PORT: u16 = 179;
+/// At shutdown, routers get the drain timeout divided by this to reroute clients.
+const CONVERGENCE_DELAY_DIVISOR: u32 = 20;
 
-/// What the machine has, and who is told.
+/// The node's anycast addresses and BGP neighbors.
 #[derive(Debug)]
-struct Site {
+struct Announcer {
     plans: watch::Receiver<Arc<Plan>>,
     reports: Reports,
-    served: Advertised,
+    advertised: Advertised,
     loopback: Loopback,
     neighbors: Vec<Neighbor>,
-    lines: Connections,
-    notes: HandoverFile,
+    connections: Connections,
+    handover: HandoverFile,
 }
 
-/// Has the machine of this name have its part of such addresses. What this returns is cancelled when the process drains and routers send no more
-/// clients.
+/// Starts serving and advertising this node's anycast addresses. The returned token is cancelled once the
+/// process is draining and the routers have stopped sending traffic.
 ///
-/// # Errors
-/// A password cannot be read.
+/// Fails if a password cannot be read.
 pub(super) fn start(
-    machine: &str,
+    node: &str,
     config: &Config,
     plans: watch::Receiver<Arc<Plan>>,
     reports: &Reports,
-    notes: HandoverFile,
+    handover: HandoverFile,
     context: &Context,
 ) -> Result<CancellationToken, StartError> {
-    let lines = Connections::new(context.takeover.clone());
+    let connections = Connections::new(context.takeover.clone());
     let neighbors = match &config.bgp {
-        Some(bgp) => neighbors(bgp, &lines, reports, context)?,
+        Some(bgp) => neighbors(bgp, &connections, reports, context)?,
         None => Vec::new(),
     };
-    let (served, reports) = (Advertised::new(machine.to_owned()), reports.clone());
-    // Also without any routers: the old process goes only when somebody has taken all that it hands over.
-    let inherited = lines.inherited();
-    let site = Site { plans, reports, served, loopback: Loopback::default(), neighbors, lines, notes };
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
-    let moment = config.server.drain_timeout() / MOMENT;
+    let advertised = Advertised::new(node.to_owned());
+    let reports = reports.clone();
+    // Needed even without neighbors: the old process only exits once everything that it hands over has been
+    // taken.
+    let inherited = connections.inherited();
+    let announcer = Announcer {
+        plans,
+        reports,
+        advertised,
+        loopback: Loopback::default(),
+        neighbors,
+        connections,
+        handover,
+    };
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
+    let convergence_delay = config.server.drain_timeout() / CONVERGENCE_DELAY_DIVISOR;
     let closing = CancellationToken::new();
     let guard = closing.clone().drop_guard();
     context.tasks.spawn_critical("routers", async move {
-        // However this ends, nobody waits for it any more.
+        // Cancel the token however this task ends.
         let _guard = guard;
         if let Some(_turn) = draining.run_until_cancelled(takeover.turn()).await {
-            site.run(inherited, &takeover, &draining, moment).await;
+            announcer.run(inherited, &takeover, &draining, convergence_delay).await;
         }
     });
     Ok(closing)
@@ -100,7 +112,7 @@ pub(super) fn start(
 
 fn neighbors(
     config: &BgpConfig,
-    lines: &Connections,
+    connections: &Connections,
     reports: &Reports,
     context: &Context,
 ) -> Result<Vec<Neighbor>, ConfigError> {
@@ -109,106 +121,112 @@ fn neighbors(
     let mut neighbors = Vec::new();
     for (neighbor, password) in config.neighbors()? {
         let address = neighbor.address.to_canonical();
-        let pair = Pair {
+        let peering = Peering {
             own_asn: config.asn,
             own_id: config.router_id,
             hold_time_s: config.hold_time_s,
-            router: (address, PORT).into(),
+            router: (address, BGP_PORT).into(),
             router_asn: neighbor.asn,
             password,
         };
-        let standing = SessionStatus::new(address, reports.clone(), sessions.clone());
-        neighbors.push(Neighbor::new(pair, lines.clone(), standing));
+        let status = SessionStatus::new(address, reports.clone(), sessions.clone());
+        neighbors.push(Neighbor::new(peering, connections.clone(), status));
     }
     Ok(neighbors)
 }
 
-impl Site {
-    /// Works until the process drains. Then it leaves everything to the next process, or has the routers send the clients elsewhere.
+impl Announcer {
+    /// Runs until the process drains. Then hands the sessions to the successor process, or closes them so
+    /// that the routers reroute the clients.
     async fn run(
         mut self,
         inherited: BTreeMap<IpAddr, TcpStream>,
         takeover: &Takeover,
         draining: &CancellationToken,
-        moment: Duration,
+        convergence_delay: Duration,
     ) {
-        let (routes, known) = watch::channel(self.resume(inherited));
+        let (routes, current_routes) = watch::channel(self.resume(inherited));
         let mut neighbors = mem::take(&mut self.neighbors);
-        let (lines, mut preparations) = (self.lines.clone(), takeover.preparations());
-        let given = async {
+        let connections = self.connections.clone();
+        let mut preparations = takeover.preparations();
+        let prepare_handover = async {
             while let Some(preparation) = preparations.recv().await {
-                lines.give();
+                connections.mark_handed_over();
                 drop(preparation);
             }
             pending::<()>().await;
         };
         tokio::select! {
             () = draining.cancelled() => {}
-            () = given => {}
-            () = self.keep(&routes) => {}
-            () = speak(&mut neighbors, &known) => {}
+            () = prepare_handover => {}
+            () = self.sync_addresses(&routes) => {}
+            () = run_sessions(&mut neighbors, &current_routes) => {}
         }
-        if takeover.is_followed() {
-            let known = known.borrow().clone();
-            let sessions = neighbors.iter_mut().filter_map(|neighbor| neighbor.hand_over(&known)).collect();
-            return self.notes.write(|note| note.sessions = sessions);
+        if takeover.is_superseded() {
+            let current_routes = current_routes.borrow().clone();
+            let sessions =
+                neighbors.iter_mut().filter_map(|neighbor| neighbor.hand_over(&current_routes)).collect();
+            return self.handover.write(|state| state.sessions = sessions);
         }
         neighbors.iter_mut().for_each(Neighbor::end);
-        if !neighbors.is_empty() && !known.borrow().is_empty() {
-            sleep(moment).await;
+        if !neighbors.is_empty() && !current_routes.borrow().is_empty() {
+            sleep(convergence_delay).await;
         }
-        self.loopback.keep(&Addresses::new(), false);
+        self.loopback.reconcile(&Addresses::new(), false);
     }
 
-    /// Goes on with the sessions of the old process. Returns the addresses that the routers know by them.
+    /// Resumes the old process's sessions. Returns the addresses that they have advertised.
     fn resume(&mut self, mut inherited: BTreeMap<IpAddr, TcpStream>) -> Addresses {
-        let mut sessions = self.notes.inherited().sessions;
-        // What the routers were told is what is on loopback.
-        let told = if sessions.is_empty() { Addresses::new() } else { lent().unwrap_or_default() };
+        let mut sessions = self.handover.inherited().sessions;
+        // The advertised addresses are the expiring ones on the loopback interface.
+        let advertised =
+            if sessions.is_empty() { Addresses::new() } else { expiring_addresses().unwrap_or_default() };
         for neighbor in &mut self.neighbors {
             let router = neighbor.address();
-            if let Some((stream, left)) = inherited.remove(&router).zip(sessions.remove(&router))
-                && neighbor.resume(stream, left, &told)
+            if let Some((stream, state)) = inherited.remove(&router).zip(sessions.remove(&router))
+                && neighbor.resume(stream, state, &advertised)
             {
                 tracing::info!(%router, "resumed a BGP session");
             }
         }
-        // Those routers are not in the configuration any more.
-        inherited.iter().for_each(|(router, stream)| shut(*router, stream));
-        told
+        // The remaining routers are no longer configured.
+        inherited.iter().for_each(|(router, stream)| shut_down(*router, stream));
+        advertised
     }
 
-    /// Has loopback have the addresses that are served, and tells of them whoever tells the routers.
-    async fn keep(&mut self, routes: &watch::Sender<Addresses>) {
-        let (mut news, mut ticks) = (self.reports.subscribe(), interval(LENT_AGAIN_EVERY));
+    /// Keeps the served addresses on the loopback interface, and publishes them to the neighbors through
+    /// `routes`.
+    async fn sync_addresses(&mut self, routes: &watch::Sender<Addresses>) {
+        let mut node_state = self.reports.subscribe();
+        let mut ticks = interval(RENEW_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_due = true;
         loop {
             let plan = Arc::clone(&self.plans.borrow_and_update());
-            let served = self.served.by(&plan, &news.borrow_and_update());
-            // Until the workers have said something, it is what the old process has served.
-            let wanted = served.unwrap_or_else(|| routes.borrow().clone());
-            self.loopback.keep(&wanted, is_due);
-            let has = self.loopback.has();
-            self.reports.shared_addresses(has.clone());
-            routes.send_if_modified(|known| {
-                let is_new = *known != has;
-                *known = has;
+            let served = self.advertised.update(&plan, &node_state.borrow_and_update());
+            // Until the workers' first report, keep the old process's addresses.
+            let desired = served.unwrap_or_else(|| routes.borrow().clone());
+            self.loopback.reconcile(&desired, is_due);
+            let assigned = self.loopback.assigned();
+            self.reports.set_shared_addresses(assigned.clone());
+            routes.send_if_modified(|current_routes| {
+                let is_new = *current_routes != assigned;
+                *current_routes = assigned;
                 is_new
             });
             is_due = tokio::select! {
-                // Without any more plans, the process is ending.
+                // A closed plan channel means that the process is shutting down.
                 changed = self.plans.changed() => if changed.is_err() { pending().await } else { false },
-                _ = news.changed() => false,
+                _ = node_state.changed() => false,
                 _ = ticks.tick() => true,
             };
         }
     }
 }
 
-/// Speaks with all routers at the same time.
-async fn speak(neighbors: &mut [Neighbor], known: &watch::Receiver<Addresses>) {
-    join_all(neighbors.iter_mut().map(|neighbor| neighbor.run(known.clone()))).await;
-    // There are none.
+/// Runs the sessions with all routers concurrently.
+async fn run_sessions(neighbors: &mut [Neighbor], current_routes: &watch::Receiver<Addresses>) {
+    join_all(neighbors.iter_mut().map(|neighbor| neighbor.run(current_routes.clone()))).await;
+    // Only reached if there are no neighbors.
     pending().await
 }

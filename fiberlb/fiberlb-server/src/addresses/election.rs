@@ -1,11 +1,14 @@
-//! Elects the owner of each virtual IP from the announcements that this node has received. Pure: time is an argument.
+//! Elects the owner of each virtual IP from the heartbeats that this node has received. Pure: time is an
+//! argument.
 //!
-//! A machine that has an address says so with each beat, and keeps it for as long as it lives. When nothing was heard of an address for
-//! [`SILENCE`], the first machine in the recorded order that lives takes it; the next ones wait for a [`TURN`] each, lest that one cannot. So an
-//! address never moves back by itself, which would break the connections to it once more.
+//! A node lists its addresses in every heartbeat, and keeps them for as long as it is alive. When an address
+//! has not been claimed for [`HEARTBEAT_TIMEOUT`], the first live node in the stored order takes it. Each
+//! later node waits one more [`TAKEOVER_STAGGER`], in case the earlier ones cannot. There is no preemption,
+//! because moving an address back would break its connections again.
 //!
-//! If two machines have the same address, one leaves it: the one without the lease in ChainFire or, if that decides nothing, the later one in the
-//! order. Machines that do not hear each other learn of it by the lease alone.
+//! If two nodes hold the same address, the one without the ChainFire lease releases it. If the lease does not
+//! decide, the later one in the order does. Nodes that cannot reach each other detect the conflict only
+//! through the lease.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,69 +17,69 @@ use std::{
 };
 
 use super::heartbeat::{Claim, Heartbeat};
-use crate::metadata::addresses::Floating;
+use crate::metadata::addresses::FloatingAddress;
 
-/// Between two beats of a machine.
-pub(super) const BEAT: Duration = Duration::from_millis(100);
-/// Whoever was not heard for so long is dead: three beats were lost.
-const SILENCE: Duration = Duration::from_millis(350);
-/// How long each machine in the order has for itself to take an address.
-const TURN: Duration = Duration::from_millis(200);
-/// A machine that starts listens for so long before it takes anything.
-const LISTENING: Duration = Duration::from_millis(500);
-/// After that time, the lease of a machine that has died is over. Who still has one then is alive.
-const SETTLED: Duration = Duration::from_secs(6);
-/// After a machine could not take an address.
-const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// A node is considered dead after three missed heartbeats.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(350);
+/// How long each node in the order has to take an address before the next one tries.
+const TAKEOVER_STAGGER: Duration = Duration::from_millis(200);
+/// How long a starting node listens before it takes any address.
+const STARTUP_DELAY: Duration = Duration::from_millis(500);
+/// A dead node's lease expires within this time, so a node that still holds one afterwards is alive.
+const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(6);
+/// The delay before retrying an address that this node failed to take.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// What is to be done.
+/// An action for the reconciler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Take(IpAddr),
-    Leave(IpAddr),
-    /// Another machine has said that it is there, and leaves it.
+    Release(IpAddr),
+    /// Announce the address again: another node also claimed it, and will release it.
     Announce(IpAddr),
 }
 
-/// Whose the lease of an address is.
+/// The holder of an address's lease.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Lease {
-    /// Nobody knows, for example because ChainFire is away.
+    /// The holder is unknown, for example because ChainFire is unavailable.
     #[default]
     Unknown,
     Own,
-    Others,
+    OtherNode,
 }
 
-/// The addresses as one machine sees them.
+/// One node's view of address ownership.
 #[derive(Debug)]
 pub(super) struct Election {
-    machine: String,
+    node: String,
     listening_until: Duration,
-    stepped: Duration,
-    /// When each machine was heard last.
-    heard: BTreeMap<String, Duration>,
-    seats: BTreeMap<IpAddr, Seat>,
+    last_step_at: Duration,
+    /// The time of each node's last heartbeat.
+    last_heartbeats: BTreeMap<String, Duration>,
+    addresses: BTreeMap<IpAddr, AddressState>,
 }
 
 #[derive(Debug)]
-struct Seat {
+struct AddressState {
     order: Vec<String>,
-    /// Others who say that they have the address: since when they did not any more, and whether they have the lease.
+    /// The other nodes that claim the address, each with the time of its last claim and whether it has the
+    /// lease.
     claims: BTreeMap<String, (Duration, bool)>,
-    /// Nobody is known to have it since then.
+    /// The last time at which the address was known to have a holder.
     vacant_since: Duration,
     held_since: Option<Duration>,
     lease: Lease,
     paused_until: Duration,
 }
 
-impl Seat {
-    fn rank(&self, machine: &str) -> usize {
-        self.order.iter().position(|name| name == machine).unwrap_or(usize::MAX)
+impl AddressState {
+    fn rank(&self, node: &str) -> usize {
+        self.order.iter().position(|name| name == node).unwrap_or(usize::MAX)
     }
 
-    /// Whether another machine that has the address as well keeps it.
+    /// Whether this node must release the address to `other`, which also holds it.
     fn yields_to(&self, other: &str, is_leased: bool, own: &str) -> bool {
         match (self.lease == Lease::Own, is_leased) {
             (true, false) => false,
@@ -87,25 +90,28 @@ impl Seat {
 }
 
 impl Election {
-    /// Begins to listen.
-    pub(super) fn new(machine: String, now: Duration) -> Self {
-        let (heard, seats) = (BTreeMap::new(), BTreeMap::new());
-        Self { machine, listening_until: now + LISTENING, stepped: now, heard, seats }
+    /// Starts in the listening phase.
+    pub(super) fn new(node: String, now: Duration) -> Self {
+        let last_heartbeats = BTreeMap::new();
+        let addresses = BTreeMap::new();
+        Self { node, listening_until: now + STARTUP_DELAY, last_step_at: now, last_heartbeats, addresses }
     }
 
-    /// Is about these addresses from now on. Those of `inherited` are the machine's already. Returns which ones it leaves.
-    pub(super) fn follow(
+    /// Replaces the set of managed addresses. This node already holds those in `inherited`. Returns a release
+    /// step for each held address that was removed.
+    pub(super) fn set_addresses(
         &mut self,
-        addresses: &BTreeMap<IpAddr, Floating>,
+        addresses: &BTreeMap<IpAddr, FloatingAddress>,
         inherited: &BTreeSet<IpAddr>,
         now: Duration,
     ) -> Vec<Step> {
-        let gone = self.seats.extract_if(.., |address, _| !addresses.contains_key(address));
-        let left =
-            gone.filter(|(_, seat)| seat.held_since.is_some()).map(|(address, _)| Step::Leave(address));
-        let left = left.collect();
+        let removed = self.addresses.extract_if(.., |address, _| !addresses.contains_key(address));
+        let releases = removed
+            .filter(|(_, state)| state.held_since.is_some())
+            .map(|(address, _)| Step::Release(address));
+        let releases = releases.collect();
         for (address, floating) in addresses {
-            let seat = self.seats.entry(*address).or_insert_with(|| Seat {
+            let state = self.addresses.entry(*address).or_insert_with(|| AddressState {
                 order: Vec::new(),
                 claims: BTreeMap::new(),
                 vacant_since: now,
@@ -113,99 +119,105 @@ impl Election {
                 lease: Lease::Unknown,
                 paused_until: Duration::ZERO,
             });
-            seat.order.clone_from(&floating.machines);
+            state.order.clone_from(&floating.nodes);
         }
-        left
+        releases
     }
 
-    /// Another machine says how it is.
-    pub(super) fn hear(&mut self, beat: &Heartbeat, now: Duration) {
-        if beat.machine == self.machine {
+    /// Processes another node's heartbeat.
+    pub(super) fn receive_heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) {
+        if heartbeat.machine == self.node {
             return;
         }
-        self.heard.insert(beat.machine.clone(), now);
-        for Claim { address, is_leased } in &beat.held {
-            if let Some(seat) = self.seats.get_mut(address) {
-                seat.claims.insert(beat.machine.clone(), (now, *is_leased));
+        self.last_heartbeats.insert(heartbeat.machine.clone(), now);
+        for Claim { address, is_leased } in &heartbeat.held {
+            if let Some(state) = self.addresses.get_mut(address) {
+                state.claims.insert(heartbeat.machine.clone(), (now, *is_leased));
             }
         }
-        for address in &beat.left {
-            if let Some(seat) = self.seats.get_mut(address) {
-                seat.claims.remove(&beat.machine);
+        for address in &heartbeat.left {
+            if let Some(state) = self.addresses.get_mut(address) {
+                state.claims.remove(&heartbeat.machine);
             }
         }
     }
 
-    /// ChainFire says whose the lease of an address is.
-    pub(super) fn note_lease(&mut self, address: IpAddr, lease: Lease) {
-        if let Some(seat) = self.seats.get_mut(&address) {
-            seat.lease = lease;
+    /// Records the lease holder that ChainFire reported.
+    pub(super) fn set_lease(&mut self, address: IpAddr, lease: Lease) {
+        if let Some(state) = self.addresses.get_mut(&address) {
+            state.lease = lease;
         }
     }
 
-    /// The machine could not take an address. Others may.
-    pub(super) fn note_failure(&mut self, address: IpAddr, now: Duration) {
-        if let Some(seat) = self.seats.get_mut(&address) {
-            (seat.held_since, seat.paused_until) = (None, now + PAUSE);
+    /// Records that this node failed to take an address, and backs off so that another node can.
+    pub(super) fn record_failure(&mut self, address: IpAddr, now: Duration) {
+        if let Some(state) = self.addresses.get_mut(&address) {
+            state.held_since = None;
+            state.paused_until = now + RETRY_DELAY;
         }
     }
 
-    /// What is to be done now. To be called every few milliseconds, after all that has arrived was heard.
+    /// Returns the actions to take now. Call it on every tick, after processing all received heartbeats.
     pub(super) fn step(&mut self, now: Duration) -> Vec<Step> {
-        // Whoever has slept is dead for the others.
-        let has_slept = now.saturating_sub(self.stepped) > SILENCE;
-        self.stepped = now;
-        if has_slept {
-            self.listening_until = now + LISTENING;
+        // If this process was stalled, the other nodes have considered it dead.
+        let was_stalled = now.saturating_sub(self.last_step_at) > HEARTBEAT_TIMEOUT;
+        self.last_step_at = now;
+        if was_stalled {
+            self.listening_until = now + STARTUP_DELAY;
         }
-        self.heard.retain(|_, at| now.saturating_sub(*at) < SILENCE);
-        let Self { machine, listening_until, heard, seats, .. } = self;
+        self.last_heartbeats.retain(|_, at| now.saturating_sub(*at) < HEARTBEAT_TIMEOUT);
+        let Self { node, listening_until, last_heartbeats, addresses, .. } = self;
         let mut steps = Vec::new();
-        for (address, seat) in seats {
-            seat.claims.retain(|_, (at, _)| now.saturating_sub(*at) < SILENCE);
-            if let Some(since) = seat.held_since {
-                let is_settled = now.saturating_sub(since) > SETTLED;
-                let mut others = seat.claims.iter();
-                let yields = others.any(|(name, (_, is_leased))| seat.yields_to(name, *is_leased, machine));
+        for (address, state) in addresses {
+            state.claims.retain(|_, (at, _)| now.saturating_sub(*at) < HEARTBEAT_TIMEOUT);
+            if let Some(since) = state.held_since {
+                let is_settled = now.saturating_sub(since) > LEASE_EXPIRY_WAIT;
+                let mut others = state.claims.iter();
+                let yields = others.any(|(name, (_, is_leased))| state.yields_to(name, *is_leased, node));
                 if yields
-                    || has_slept && !seat.claims.is_empty()
-                    || is_settled && seat.lease == Lease::Others
-                    || seat.rank(machine) == usize::MAX
+                    || was_stalled && !state.claims.is_empty()
+                    || is_settled && state.lease == Lease::OtherNode
+                    || state.rank(node) == usize::MAX
                 {
-                    (seat.held_since, seat.vacant_since) = (None, now);
-                    steps.push(Step::Leave(*address));
-                } else if !seat.claims.is_empty() {
+                    state.held_since = None;
+                    state.vacant_since = now;
+                    steps.push(Step::Release(*address));
+                } else if !state.claims.is_empty() {
                     steps.push(Step::Announce(*address));
                 }
                 continue;
             }
-            if !seat.claims.is_empty() {
-                seat.vacant_since = now;
+            if !state.claims.is_empty() {
+                state.vacant_since = now;
                 continue;
             }
-            let rank = seat.rank(machine);
-            let earlier = seat.order.iter().take(rank).filter(|name| heard.contains_key(*name)).count();
-            let turn = TURN * u32::try_from(earlier).unwrap_or(u32::MAX);
-            // Turns are counted from when the machine would have heard of a holder.
-            let since = seat.vacant_since.max(*listening_until).max(seat.paused_until);
-            if rank < usize::MAX && seat.lease != Lease::Others && now >= since + turn {
-                seat.held_since = Some(now);
+            let rank = state.rank(node);
+            let earlier =
+                state.order.iter().take(rank).filter(|name| last_heartbeats.contains_key(*name)).count();
+            let delay = TAKEOVER_STAGGER * u32::try_from(earlier).unwrap_or(u32::MAX);
+            // The delay starts at the time by which this node would have heard from a holder.
+            let since = state.vacant_since.max(*listening_until).max(state.paused_until);
+            if rank < usize::MAX && state.lease != Lease::OtherNode && now >= since + delay {
+                state.held_since = Some(now);
                 steps.push(Step::Take(*address));
             }
         }
         steps
     }
 
-    /// What the machine has.
+    /// The addresses that this node holds.
     pub(super) fn held(&self) -> Vec<Claim> {
-        let held = self.seats.iter().filter(|(_, seat)| seat.held_since.is_some());
-        held.map(|(address, seat)| Claim { address: *address, is_leased: seat.lease == Lease::Own }).collect()
+        let held = self.addresses.iter().filter(|(_, state)| state.held_since.is_some());
+        held.map(|(address, state)| Claim { address: *address, is_leased: state.lease == Lease::Own })
+            .collect()
     }
 
-    /// Of which addresses it has to be known whose the lease is: those that the machine has, or would have.
+    /// The addresses whose leases this node must track: those that it holds, and those that another node's
+    /// lease keeps it from taking.
     pub(super) fn disputed(&self) -> BTreeSet<IpAddr> {
-        let is_disputed = |seat: &Seat| seat.held_since.is_some() || seat.lease == Lease::Others;
-        self.seats.iter().filter(|(_, seat)| is_disputed(seat)).map(|(address, _)| *address).collect()
+        let is_disputed =
+            |state: &AddressState| state.held_since.is_some() || state.lease == Lease::OtherNode;
+        self.addresses.iter().filter(|(_, state)| is_disputed(state)).map(|(address, _)| *address).collect()
     }
 }
 

@@ -1,6 +1,5 @@
-//! Handover state.
-//!
-//! What a process leaves to the next one of its machine: the addresses that it has given to interfaces, and its sessions with routers.
+//! The state that a process hands to its successor on the same node: the addresses that it assigned to
+//! interfaces, and its BGP sessions.
 
 use std::{
     collections::BTreeMap,
@@ -12,40 +11,40 @@ use fiberlb_bgp::Handover;
 use photon_runtime::Takeover;
 use serde::{Deserialize, Serialize};
 
-/// Where the note is written. Clones write the same one.
+/// Reads and writes the handover state. Clones share it.
 #[derive(Debug, Clone)]
 pub(super) struct HandoverFile {
     takeover: Takeover,
-    note: Arc<Mutex<HandoverState>>,
+    state: Arc<Mutex<HandoverState>>,
 }
 
-/// What the next process goes on with.
+/// The state that the successor resumes from.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct HandoverState {
-    /// The addresses that the machine has for itself, and whether it has been given each of them here.
+    /// The failover addresses that the node holds, each with whether FiberLB added it to the interface.
     pub(super) held: BTreeMap<IpAddr, bool>,
-    /// By the addresses of their routers.
+    /// The BGP sessions, keyed by router address.
     pub(super) sessions: BTreeMap<IpAddr, Handover>,
 }
 
 impl HandoverFile {
     pub(super) fn new(takeover: Takeover) -> Self {
-        Self { takeover, note: Arc::default() }
+        Self { takeover, state: Arc::default() }
     }
 
-    /// What the old process has left, if there was one. It is known once that has said its last.
+    /// The old process's state. It is only complete once that process has made its final update.
     pub(super) fn inherited(&self) -> HandoverState {
-        // Without a process before this one there is no note.
-        serde_json::from_str(&self.takeover.noted()).unwrap_or_default()
+        // Without a predecessor the text is empty, which yields the default.
+        serde_json::from_str(&self.takeover.predecessor_note()).unwrap_or_default()
     }
 
-    /// Changes what the next process will get.
+    /// Updates the state for the successor.
     pub(super) fn write(&self, change: impl FnOnce(&mut HandoverState)) {
-        // A change replaces one field as a whole.
-        let mut note = self.note.lock().unwrap_or_else(PoisonError::into_inner);
-        change(&mut note);
-        // Addresses and numbers can always be written.
-        self.takeover.note(serde_json::to_string(&*note).unwrap_or_default());
+        // Poisoning is harmless, because each change replaces a whole field.
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        change(&mut state);
+        // Serializing addresses and numbers cannot fail.
+        self.takeover.note(serde_json::to_string(&*state).unwrap_or_default());
     }
 }

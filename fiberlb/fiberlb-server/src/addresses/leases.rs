@@ -1,4 +1,5 @@
-//! Leases in ChainFire, which settle who keeps an address. Nobody waits for them: without ChainFire, the machines go by what they hear.
+//! ChainFire leases, which decide which node keeps a contested address. Failover never waits for them:
+//! without ChainFire, the nodes rely on heartbeats alone.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,22 +14,22 @@ use tokio::{sync::watch, time::timeout};
 
 use super::election::Lease;
 
-/// Before the key of each address.
+/// The key prefix for address holders.
 const PREFIX: &str = "/holders/fiberlb/";
-/// ChainFire may give some more.
+/// The requested TTL. ChainFire may grant a longer one.
 const TTL_S: i64 = 3;
-const RENEWED_EVERY: Duration = Duration::from_secs(1);
-const FAREWELL_AT_MOST: Duration = Duration::from_secs(2);
+const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const REVOKE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Whose the lease of each address is.
+/// The lease holder of each address.
 pub(super) type LeaseTable = BTreeMap<IpAddr, Lease>;
 
 #[derive(Debug)]
 pub(super) struct Leases {
     client: Client,
-    machine: String,
+    node: String,
     lease: Option<i64>,
-    own: BTreeSet<IpAddr>,
+    claimed: BTreeSet<IpAddr>,
 }
 
 fn key(address: IpAddr) -> String {
@@ -36,62 +37,64 @@ fn key(address: IpAddr) -> String {
 }
 
 impl Leases {
-    pub(super) fn new(client: Client, machine: String) -> Self {
-        Self { client, machine, lease: None, own: BTreeSet::new() }
+    pub(super) fn new(client: Client, node: String) -> Self {
+        Self { client, node, lease: None, claimed: BTreeSet::new() }
     }
 
-    /// Claims the addresses that are disputed, again and again, and tells whose they are.
+    /// Repeatedly claims the `disputed` addresses, and publishes their holders to `table`.
     pub(super) async fn run(
         &mut self,
         mut disputed: watch::Receiver<BTreeSet<IpAddr>>,
-        told: &watch::Sender<LeaseTable>,
+        table: &watch::Sender<LeaseTable>,
     ) -> Infallible {
         loop {
             let addresses = disputed.borrow_and_update().clone();
             match self.claim(&addresses).await {
-                Ok(found) => drop(told.send_replace(found)),
+                Ok(holders) => drop(table.send_replace(holders)),
                 Err(error) => {
                     tracing::debug!(error = %chain(&error), "could not check whose the addresses are");
-                    // Whoever was another machine's stays so: two that have it are worse than none that asks.
-                    told.send_modify(|told| told.retain(|_, lease| *lease == Lease::Others));
+                    // Keep treating other nodes' leases as held: two holders of an address are worse than a
+                    // delayed takeover.
+                    table.send_modify(|holders| holders.retain(|_, lease| *lease == Lease::OtherNode));
                 }
             }
-            // A machine that takes an address claims it at once.
-            drop(timeout(RENEWED_EVERY, disputed.changed()).await);
+            // Wake early on a change, so that a newly taken address is claimed immediately.
+            drop(timeout(RENEW_INTERVAL, disputed.changed()).await);
         }
     }
 
     async fn claim(&mut self, addresses: &BTreeSet<IpAddr>) -> Result<LeaseTable, Error> {
-        let mut told = LeaseTable::new();
-        if addresses.is_empty() && self.own.is_empty() {
-            return Ok(told);
+        let mut table = LeaseTable::new();
+        if addresses.is_empty() && self.claimed.is_empty() {
+            return Ok(table);
         }
         let lease = self.renew().await?;
-        while let Some(left) = self.own.difference(addresses).next().copied() {
-            self.client.give_up(&key(left), &self.machine).await?;
-            self.own.remove(&left);
+        while let Some(released) = self.claimed.difference(addresses).next().copied() {
+            self.client.give_up(&key(released), &self.node).await?;
+            self.claimed.remove(&released);
         }
         for address in addresses {
-            let mut holder = self.client.claim(&key(*address), &self.machine, lease).await?;
-            if holder == self.machine && !self.own.contains(address) {
-                // It may be under the lease of the process before this one, which ends soon.
-                self.client.give_up(&key(*address), &self.machine).await?;
-                holder = self.client.claim(&key(*address), &self.machine, lease).await?;
+            let mut holder = self.client.claim(&key(*address), &self.node, lease).await?;
+            if holder == self.node && !self.claimed.contains(address) {
+                // The key may be attached to the previous process's lease, which expires soon. Move it to
+                // ours.
+                self.client.give_up(&key(*address), &self.node).await?;
+                holder = self.client.claim(&key(*address), &self.node, lease).await?;
             }
-            let is_own = holder == self.machine;
+            let is_own = holder == self.node;
             if is_own {
-                self.own.insert(*address);
+                self.claimed.insert(*address);
             }
-            told.insert(*address, if is_own { Lease::Own } else { Lease::Others });
+            table.insert(*address, if is_own { Lease::Own } else { Lease::OtherNode });
         }
-        Ok(told)
+        Ok(table)
     }
 
-    /// The lease of this process, made anew if it has ended.
+    /// Renews this process's lease, or acquires a new one if it has expired.
     async fn renew(&mut self) -> Result<i64, Error> {
         if let Some(lease) = self.lease {
             match self.client.keep_alive(lease).renew().await {
-                Ok(_left) => return Ok(lease),
+                Ok(_remaining) => return Ok(lease),
                 Err(Error::NotFound { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -101,11 +104,11 @@ impl Leases {
         Ok(lease)
     }
 
-    /// Gives up everything.
+    /// Revokes the lease, which releases all claims.
     pub(super) async fn end(self) {
         if let Some(lease) = self.lease {
-            // Otherwise it ends by itself.
-            drop(timeout(FAREWELL_AT_MOST, self.client.revoke(lease)).await);
+            // If this fails, the lease expires anyway.
+            drop(timeout(REVOKE_TIMEOUT, self.client.revoke(lease)).await);
         }
     }
 }

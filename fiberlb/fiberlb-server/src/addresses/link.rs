@@ -1,4 +1,4 @@
-//! A network interface on which machines hear each other, and learn where an address is.
+//! A packet socket on one network interface, used to exchange heartbeats and announce virtual IPs.
 
 use std::{
     io,
@@ -18,35 +18,36 @@ use photon_addresses::{
 use super::heartbeat::Heartbeat;
 
 const FRAME_BYTES_MAX: usize = 2_048;
-/// Frames that are read at a time, lest a network that is flooded with them keeps the process busy. Machines send some ten in this time.
+/// Limits the frames read in one call, so that a flood cannot keep the process busy. Nodes normally send
+/// about ten between calls.
 const FRAMES_MAX: usize = 1_024;
 
 #[derive(Debug)]
 pub(super) struct Link {
     socket: OwnedFd,
     mac: Mac,
-    /// What the kernel calls the interface.
+    /// The kernel's interface index.
     pub(super) index: u32,
 }
 
 impl Link {
-    /// Opens an interface. It needs `CAP_NET_RAW`.
+    /// Opens a packet socket on `interface`. Requires `CAP_NET_RAW`.
     pub(super) fn open(interface: &str) -> io::Result<Self> {
-        let mut known = getifaddrs()?.filter(|known| known.interface_name == interface);
-        let found = known.find_map(|known| known.address?.as_link_addr().copied());
+        let mut entries = getifaddrs()?.filter(|entry| entry.interface_name == interface);
+        let link_address = entries.find_map(|entry| entry.address?.as_link_addr().copied());
         let missing =
             || io::Error::new(io::ErrorKind::NotFound, format!("there is no interface {interface}"));
-        let found = found.ok_or_else(missing)?;
-        let index = u32::try_from(found.ifindex()).map_err(io::Error::other)?;
-        let socket = link::open(index, frames::BEATS)?;
-        Ok(Self { socket, mac: found.addr().unwrap_or_default(), index })
+        let link_address = link_address.ok_or_else(missing)?;
+        let index = u32::try_from(link_address.ifindex()).map_err(io::Error::other)?;
+        let socket = link::open(index, frames::HEARTBEAT_ETHER_TYPE)?;
+        Ok(Self { socket, mac: link_address.addr().unwrap_or_default(), index })
     }
 
-    pub(super) fn tell(&self, beat: &Heartbeat) -> io::Result<()> {
-        beat.split().iter().try_for_each(|beat| self.send(&frames::beat(self.mac, &beat.encode())))
+    pub(super) fn send_heartbeat(&self, heartbeat: &Heartbeat) -> io::Result<()> {
+        heartbeat.split().iter().try_for_each(|part| self.send(&frames::beat(self.mac, &part.encode())))
     }
 
-    /// Says that an address is here now.
+    /// Announces to neighbours that `address` is now at this interface.
     pub(super) fn announce(&self, address: IpAddr) -> io::Result<()> {
         self.send(&frames::announcement(address, self.mac))
     }
@@ -55,15 +56,15 @@ impl Link {
         Ok(send(self.socket.as_raw_fd(), frame, MsgFlags::empty()).map(drop)?)
     }
 
-    /// The beats that have arrived.
-    pub(super) fn hear(&self) -> Vec<Heartbeat> {
+    /// Returns the pending heartbeats without blocking.
+    pub(super) fn receive_heartbeats(&self) -> Vec<Heartbeat> {
         let mut frame = [0; FRAME_BYTES_MAX];
-        let mut beats = Vec::new();
+        let mut heartbeats = Vec::new();
         for _ in 0..FRAMES_MAX {
-            // There is no more, or the interface is down.
+            // An error means that no frames are left or the interface is down.
             let Ok(bytes) = recv(self.socket.as_raw_fd(), &mut frame, MsgFlags::empty()) else { break };
-            beats.extend(Heartbeat::decode(frames::data(&frame[..bytes])));
+            heartbeats.extend(Heartbeat::decode(frames::data(&frame[..bytes])));
         }
-        beats
+        heartbeats
     }
 }

@@ -10,92 +10,94 @@ use std::{
 use tokio::time::Instant;
 
 use super::{
-    election::{BEAT, Election, Step},
+    election::{Election, HEARTBEAT_INTERVAL, Step},
     handover::HandoverFile,
     heartbeat::Heartbeat,
     leases::LeaseTable,
     link::Link,
     netlink,
 };
-use crate::{metadata::addresses::Floating, reports::Reports};
+use crate::{metadata::addresses::FloatingAddress, reports::Reports};
 
-/// Beats after which an address that was just taken is announced no more. A machine whose process was killed says for two seconds that it has
-/// it as well, and whoever believes it is to be put right.
+/// The number of heartbeats for which a newly acquired address is announced. A node whose process was killed
+/// keeps responding for the address for two seconds, so neighbour caches must be corrected repeatedly.
 const ANNOUNCEMENTS: u32 = 30;
-/// How long an interface has an address without being given it again. So long a process that is stuck can be in the way of others.
+/// The lifetime of an address that is not renewed. This bounds how long a stuck process can conflict with
+/// other nodes.
 const LIFETIME_S: u32 = 2;
-const RENEWED_EVERY: Duration = Duration::from_millis(300);
-/// Between two attempts to open an interface.
-const AGAIN: Duration = Duration::from_secs(5);
+const RENEW_INTERVAL: Duration = Duration::from_millis(300);
+/// The delay between attempts to open an interface.
+const OPEN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// An address that the machine has.
+/// A virtual IP that this node holds.
 #[derive(Debug)]
-struct Had {
+struct HeldAddress {
     interface: String,
-    /// It was given to the interface here. Otherwise it was there, and is not ours to touch.
-    is_ours: bool,
-    /// Still to be made.
-    announcements: u32,
+    /// True if the reconciler added the address. Otherwise it was already on the interface and must not be
+    /// changed.
+    is_managed: bool,
+    announcements_left: u32,
 }
 
 #[derive(Debug)]
 pub(super) struct AddressReconciler {
     cloud: String,
-    machine: String,
-    began: Instant,
+    node: String,
+    started_at: Instant,
     election: Election,
-    addresses: BTreeMap<IpAddr, Floating>,
-    /// By interfaces; or when one could not be opened.
+    addresses: BTreeMap<IpAddr, FloatingAddress>,
+    /// For each interface name, the open link or the time of the last failed attempt to open it.
     links: BTreeMap<String, Result<Link, Instant>>,
-    had: BTreeMap<IpAddr, Had>,
-    /// What the old process had, until it is known where.
-    inherited: Noted,
+    held: BTreeMap<IpAddr, HeldAddress>,
+    /// The addresses that the previous process held. They stay here until their interfaces are known.
+    inherited: HeldSnapshot,
     beats: u32,
-    /// When the addresses are to be renewed.
+    /// The time of the next renewal, relative to `started_at`.
     renew_at: Duration,
-    /// What people and the next process know of `had`.
-    told: Noted,
+    /// The state of `held` as last reported and written to the handover file.
+    reported: HeldSnapshot,
     reports: Reports,
-    notes: HandoverFile,
+    handover_file: HandoverFile,
 }
 
-/// The addresses of a machine, and whether it has been given each of them here; what one process leaves to the next.
-type Noted = BTreeMap<IpAddr, bool>;
+/// A node's addresses, each with its `is_managed` flag, in the form that is handed over to the next process.
+type HeldSnapshot = BTreeMap<IpAddr, bool>;
 
 impl AddressReconciler {
-    /// Goes on with what the old process had, if there was one. `names` are those of the cloud and the machine.
-    pub(super) fn new(names: (String, String), reports: Reports, notes: HandoverFile) -> Self {
-        let (cloud, machine) = names;
-        let inherited = notes.inherited().held;
+    /// Creates a reconciler that inherits the addresses of the previous process, if any. `names` is the
+    /// cloud's name and the node's name.
+    pub(super) fn new(names: (String, String), reports: Reports, handover_file: HandoverFile) -> Self {
+        let (cloud, node) = names;
+        let inherited = handover_file.inherited().held;
         Self {
             cloud,
-            began: Instant::now(),
-            election: Election::new(machine.clone(), Duration::ZERO),
-            machine,
+            started_at: Instant::now(),
+            election: Election::new(node.clone(), Duration::ZERO),
+            node,
             addresses: BTreeMap::new(),
             links: BTreeMap::new(),
-            had: BTreeMap::new(),
+            held: BTreeMap::new(),
             inherited,
             beats: 0,
             renew_at: Duration::ZERO,
-            told: Noted::new(),
+            reported: HeldSnapshot::new(),
             reports,
-            notes,
+            handover_file,
         }
     }
 
-    /// Keeps these addresses from now on.
-    pub(super) fn follow(&mut self, addresses: &BTreeMap<IpAddr, Floating>) {
+    /// Replaces the set of virtual IPs to manage.
+    pub(super) fn set_addresses(&mut self, addresses: &BTreeMap<IpAddr, FloatingAddress>) {
         let inherited = mem::take(&mut self.inherited);
-        let known = inherited.keys().copied().collect();
-        let steps = self.election.follow(addresses, &known, self.began.elapsed());
+        let inherited_addresses = inherited.keys().copied().collect();
+        let steps = self.election.set_addresses(addresses, &inherited_addresses, self.started_at.elapsed());
         self.apply(steps);
         self.addresses.clone_from(addresses);
         self.open_links();
-        for (address, is_ours) in inherited {
-            if let Some(Floating { interface, .. }) = addresses.get(&address) {
-                let had = Had { interface: interface.clone(), is_ours, announcements: 0 };
-                self.had.insert(address, had);
+        for (address, is_managed) in inherited {
+            if let Some(FloatingAddress { interface, .. }) = addresses.get(&address) {
+                let held = HeldAddress { interface: interface.clone(), is_managed, announcements_left: 0 };
+                self.held.insert(address, held);
             }
         }
         let is_used =
@@ -104,119 +106,125 @@ impl AddressReconciler {
         self.report();
     }
 
-    /// Hears the others, decides, and acts. Every second time it is heard by the others.
-    pub(super) fn tick(&mut self, told: &LeaseTable) {
+    /// Receives heartbeats, advances the election and applies its steps. Sends a heartbeat on every second
+    /// tick.
+    pub(super) fn tick(&mut self, leases: &LeaseTable) {
         self.open_links();
-        let now = self.began.elapsed();
-        let beats = self.links.values().flatten().flat_map(Link::hear);
-        beats.filter(|beat| beat.cloud == self.cloud).for_each(|beat| self.election.hear(&beat, now));
+        let now = self.started_at.elapsed();
+        let heartbeats = self.links.values().flatten().flat_map(Link::receive_heartbeats);
+        heartbeats
+            .filter(|heartbeat| heartbeat.cloud == self.cloud)
+            .for_each(|heartbeat| self.election.receive_heartbeat(&heartbeat, now));
         for address in self.election.disputed() {
-            self.election.note_lease(address, told.get(&address).copied().unwrap_or_default());
+            self.election.set_lease(address, leases.get(&address).copied().unwrap_or_default());
         }
         let steps = self.election.step(now);
-        let is_news = steps.iter().any(|step| !matches!(step, Step::Announce(_)));
+        let has_changed = steps.iter().any(|step| !matches!(step, Step::Announce(_)));
         self.apply(steps);
-        if is_news || now >= BEAT * self.beats {
-            self.beats = u32::try_from(now.as_millis() / BEAT.as_millis()).unwrap_or_default() + 1;
+        if has_changed || now >= HEARTBEAT_INTERVAL * self.beats {
+            self.beats =
+                u32::try_from(now.as_millis() / HEARTBEAT_INTERVAL.as_millis()).unwrap_or_default() + 1;
             self.renew(now);
-            self.tell(&[]);
+            self.send_heartbeats(&[]);
         }
         self.report();
     }
 
-    /// Tells people and the next process what the machine has.
+    /// Publishes the held addresses to the status report and the handover file, if they have changed.
     fn report(&mut self) {
-        let had: Noted = self.had.iter().map(|(address, had)| (*address, had.is_ours)).collect();
-        if had != self.told {
-            self.reports.addresses(had.keys().copied().collect());
-            self.notes.write(|note| note.held.clone_from(&had));
-            self.told = had;
+        let held: HeldSnapshot =
+            self.held.iter().map(|(address, held)| (*address, held.is_managed)).collect();
+        if held != self.reported {
+            self.reports.set_exclusive_addresses(held.keys().copied().collect());
+            self.handover_file.write(|note| note.held.clone_from(&held));
+            self.reported = held;
         }
     }
 
-    /// Of which addresses it has to be known whose the lease is.
+    /// Returns the addresses for which the election needs to know the lease holder.
     pub(super) fn disputed(&self) -> BTreeSet<IpAddr> {
         self.election.disputed()
     }
 
-    /// Leaves everything to the other machines.
-    pub(super) fn leave_all(&mut self) {
-        let steps = self.had.keys().copied().map(Step::Leave).collect();
+    /// Releases all addresses to the other nodes.
+    pub(super) fn release_all(&mut self) {
+        let steps = self.held.keys().copied().map(Step::Release).collect();
         self.apply(steps);
         self.report();
     }
 
     fn open_links(&mut self) {
-        for Floating { interface, machines, .. } in self.addresses.values() {
+        for FloatingAddress { interface, nodes, .. } in self.addresses.values() {
             let is_due = match self.links.get(interface) {
                 Some(Ok(_)) => false,
-                Some(Err(failed)) => failed.elapsed() >= AGAIN,
+                Some(Err(failed_at)) => failed_at.elapsed() >= OPEN_RETRY_INTERVAL,
                 None => true,
             };
-            if is_due && machines.contains(&self.machine) {
-                let opened = Link::open(interface).map_err(|error| {
+            if is_due && nodes.contains(&self.node) {
+                let link = Link::open(interface).map_err(|error| {
                     tracing::warn!(interface, %error, "cannot announce virtual IPs on this interface; CAP_NET_RAW is required");
                     Instant::now()
                 });
-                self.links.insert(interface.clone(), opened);
+                self.links.insert(interface.clone(), link);
             }
         }
     }
 
     fn apply(&mut self, steps: Vec<Step>) {
-        let mut left = Vec::new();
+        let mut released = Vec::new();
         for step in steps {
             match step {
-                Step::Take(address) => match self.take(address) {
+                Step::Take(address) => match self.acquire(address) {
                     Ok(()) => tracing::info!(%address, "acquired a virtual IP"),
                     Err(error) => self.fail(address, &error),
                 },
-                Step::Leave(address) => {
-                    self.leave(address);
-                    left.push(address);
+                Step::Release(address) => {
+                    self.release(address);
+                    released.push(address);
                     tracing::info!(%address, "released a virtual IP");
                 }
                 Step::Announce(address) => self.announce(address),
             }
         }
-        if !left.is_empty() {
-            self.tell(&left);
+        if !released.is_empty() {
+            self.send_heartbeats(&released);
         }
     }
 
-    fn take(&mut self, address: IpAddr) -> io::Result<()> {
+    fn acquire(&mut self, address: IpAddr) -> io::Result<()> {
         let missing = || io::Error::from(io::ErrorKind::NotFound);
         let interface = self.addresses.get(&address).ok_or_else(missing)?.interface.clone();
         let link = self.links.get(&interface).and_then(|link| link.as_ref().ok()).ok_or_else(missing)?;
-        let is_ours = match netlink::add(link.index, address, LIFETIME_S) {
+        let is_managed = match netlink::add(link.index, address, LIFETIME_S) {
             Ok(()) => true,
-            // A process that was killed has left it for a moment, or a person has given it to the machine for good.
+            // Either a killed process left the address and it will expire soon, or an operator configured it
+            // permanently.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
             Err(error) => return Err(error),
         };
-        self.had.insert(address, Had { interface, is_ours, announcements: ANNOUNCEMENTS });
+        self.held.insert(address, HeldAddress { interface, is_managed, announcements_left: ANNOUNCEMENTS });
         self.announce(address);
         Ok(())
     }
 
     fn fail(&mut self, address: IpAddr, error: &io::Error) {
         tracing::warn!(%address, %error, "could not acquire a virtual IP; another node may take it");
-        self.leave(address);
-        self.election.note_failure(address, self.began.elapsed());
+        self.release(address);
+        self.election.record_failure(address, self.started_at.elapsed());
     }
 
-    fn leave(&mut self, address: IpAddr) {
-        let Some(had) = self.had.remove(&address).filter(|had| had.is_ours) else { return };
-        if let Some(Ok(link)) = self.links.get(&had.interface)
+    fn release(&mut self, address: IpAddr) {
+        let Some(held) = self.held.remove(&address).filter(|held| held.is_managed) else { return };
+        if let Some(Ok(link)) = self.links.get(&held.interface)
             && let Err(error) = netlink::remove(link.index, address)
         {
             tracing::warn!(%address, %error, "could not remove a virtual IP; it expires in two seconds");
         }
     }
 
-    /// Where an address is that the machine has.
+    /// Returns the link of a held address.
     fn link(&self, address: IpAddr) -> Option<&Link> {
-        self.links.get(&self.had.get(&address)?.interface)?.as_ref().ok()
+        self.links.get(&self.held.get(&address)?.interface)?.as_ref().ok()
     }
 
     fn announce(&self, address: IpAddr) {
@@ -227,51 +235,55 @@ impl AddressReconciler {
         }
     }
 
-    /// Lets the interfaces have their addresses for longer, and announces those that are new.
+    /// Extends the lifetimes of held addresses and announces the recently acquired ones.
     fn renew(&mut self, now: Duration) {
-        let (mut failed, mut new, is_due) = (Vec::new(), Vec::new(), now >= self.renew_at);
+        let mut failures = Vec::new();
+        let mut to_announce = Vec::new();
+        let is_due = now >= self.renew_at;
         if is_due {
-            self.renew_at = now + RENEWED_EVERY;
+            self.renew_at = now + RENEW_INTERVAL;
         }
-        for (address, had) in &mut self.had {
-            let Some(Ok(link)) = self.links.get(&had.interface) else { continue };
-            let renewed = match had.is_ours {
+        for (address, held) in &mut self.held {
+            let Some(Ok(link)) = self.links.get(&held.interface) else { continue };
+            let result = match held.is_managed {
                 true if is_due => netlink::renew(link.index, *address, LIFETIME_S),
                 true => Ok(()),
                 false => netlink::add(link.index, *address, LIFETIME_S),
             };
-            match renewed {
-                Ok(()) => had.is_ours = true,
-                Err(error) if !had.is_ours && error.kind() == io::ErrorKind::AlreadyExists => {}
-                Err(error) => failed.push((*address, error)),
+            match result {
+                Ok(()) => held.is_managed = true,
+                Err(error) if !held.is_managed && error.kind() == io::ErrorKind::AlreadyExists => {}
+                Err(error) => failures.push((*address, error)),
             }
-            if had.announcements > 0 {
-                had.announcements -= 1;
-                new.push(*address);
+            if held.announcements_left > 0 {
+                held.announcements_left -= 1;
+                to_announce.push(*address);
             }
         }
-        new.into_iter().for_each(|address| self.announce(address));
-        for (address, error) in failed {
-            // The interface may be another one by now.
-            if let Some(had) = self.had.get(&address) {
-                self.links.remove(&had.interface);
+        to_announce.into_iter().for_each(|address| self.announce(address));
+        for (address, error) in failures {
+            // Reopen the link, because the interface may have been recreated.
+            if let Some(held) = self.held.get(&address) {
+                self.links.remove(&held.interface);
             }
             self.fail(address, &error);
         }
     }
 
-    /// Tells the others what the machine has, and what it has `left`.
-    fn tell(&self, left: &[IpAddr]) {
+    /// Sends a heartbeat on each link, with the held and the `released` addresses of that link.
+    fn send_heartbeats(&self, released: &[IpAddr]) {
         for (interface, link) in &self.links {
             let Ok(link) = link else { continue };
-            let is_there = |address: &IpAddr| {
+            let is_on_interface = |address: &IpAddr| {
                 self.addresses.get(address).is_some_and(|floating| floating.interface == *interface)
             };
-            let mut beat = Heartbeat::new(&self.cloud, &self.machine);
-            beat.held = self.election.held();
-            beat.held.retain(|claim| is_there(&claim.address) && !left.contains(&claim.address));
-            beat.left = left.iter().copied().filter(is_there).collect();
-            if let Err(error) = link.tell(&beat) {
+            let mut heartbeat = Heartbeat::new(&self.cloud, &self.node);
+            heartbeat.held = self.election.held();
+            heartbeat
+                .held
+                .retain(|claim| is_on_interface(&claim.address) && !released.contains(&claim.address));
+            heartbeat.left = released.iter().copied().filter(is_on_interface).collect();
+            if let Err(error) = link.send_heartbeat(&heartbeat) {
                 tracing::debug!(interface, %error, "the other machines do not hear this one");
             }
         }

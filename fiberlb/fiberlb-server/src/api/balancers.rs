@@ -1,4 +1,4 @@
-//! Load balancers.
+//! gRPC handlers for load balancers.
 
 use fiberlb_proto::v1::{
     CreateLoadBalancerRequest, DeleteLoadBalancerRequest, DeleteLoadBalancerResponse, GetLoadBalancerRequest,
@@ -13,27 +13,28 @@ use prismnet_proto::v1::MemberQuery;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Listed, Place, certificates::Given, given, wire};
+use super::{Api, Caller, Listed, ResourceRef, certificates::ZeroizingSpec, require_spec, wire};
 use crate::{
     editor::{CreateBalancer, DeleteBalancer, EditError, Stored, UpdateBalancer},
     metadata::{
         keys::Kind,
-        records::{BalancerRecord, ListenerRecord, MachineRecord, PoolRecord},
+        records::{BalancerRecord, ListenerRecord, NodeRecord, PoolRecord},
     },
-    status::{Branch, MachineRecords, Tree},
+    status::{NodeRecords, PoolTree, Tree},
 };
 
 const EXPLAIN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 impl Api {
-    fn shown(&self, stored: Stored<BalancerRecord>) -> LoadBalancer {
+    fn balancer_to_proto(&self, stored: Stored<BalancerRecord>) -> LoadBalancer {
         let project_name = self.projects.name(&stored.project);
         wire::balancer(stored, project_name)
     }
 
-    /// Adds to the findings of members what blocks them in their networks.
-    async fn name_blockers(&self, project: &str, pools: &mut [PoolStatus]) -> Result<(), Status> {
-        let (mut queries, mut findings) = (Vec::new(), Vec::new());
+    /// Appends to each member's findings the reason, if any, why its network blocks traffic to it.
+    async fn explain_blocked_members(&self, project: &str, pools: &mut [PoolStatus]) -> Result<(), Status> {
+        let mut queries = Vec::new();
+        let mut findings = Vec::new();
         for PoolStatus { pool, members } in pools {
             let protocol =
                 if pool.as_ref().is_some_and(|pool| pool.protocol() == PoolProtocol::Udp) { 17 } else { 6 };
@@ -47,17 +48,17 @@ impl Api {
                 }
             }
         }
-        for (found, findings) in self.editor.cloud.resolve(project, &queries).await?.into_iter().zip(findings)
-        {
-            let why = found.error + &found.blocked_by;
-            for finding in findings.iter_mut().filter(|_| !why.is_empty()) {
-                finding.message = format!("{}; {why}", finding.message);
+        let resolutions = self.editor.cloud.resolve(project, &queries).await?;
+        for (resolution, findings) in resolutions.into_iter().zip(findings) {
+            let reason = resolution.error + &resolution.blocked_by;
+            for finding in findings.iter_mut().filter(|_| !reason.is_empty()) {
+                finding.message = format!("{}; {reason}", finding.message);
             }
         }
         Ok(())
     }
 
-    /// A load balancer with all that it has.
+    /// Reads a load balancer with its listeners, pools and members.
     pub(super) async fn tree(&self, project: &str, id: Uuid) -> Result<Tree, EditError> {
         let balancer = self.editor.object(Kind::Balancer, project, id).await?;
         let listeners: Vec<Stored<ListenerRecord>> = self.editor.objects(Kind::Listener, project).await?;
@@ -66,25 +67,25 @@ impl Api {
         tree.listeners.retain(|listener| listener.record.balancer == id);
         for pool in pools.into_iter().filter(|pool| pool.record.balancer == id) {
             let members = self.editor.members(project, pool.id).await?;
-            tree.pools.push(Branch { pool, members });
+            tree.pools.push(PoolTree { pool, members });
         }
         Ok(tree)
     }
 }
 
-fn listener_status(tree: &Tree, machines: &MachineRecords) -> Vec<ListenerStatus> {
+fn listener_status(tree: &Tree, nodes: &NodeRecords) -> Vec<ListenerStatus> {
     let status = |listener: &Stored<ListenerRecord>| ListenerStatus {
-        findings: wire::findings(tree.of_listener(listener, machines)),
+        findings: wire::findings(tree.listener_findings(listener, nodes)),
         listener: Some(wire::listener(listener.clone())),
     };
     tree.listeners.iter().map(status).collect()
 }
 
-fn pool_status(tree: &Tree, branch: &Branch, machines: &MachineRecords) -> PoolStatus {
-    let Branch { pool, members } = branch;
+fn pool_status(tree: &Tree, branch: &PoolTree, nodes: &NodeRecords) -> PoolStatus {
+    let PoolTree { pool, members } = branch;
     let members = members.iter().map(|member| MemberStatus {
-        findings: wire::findings(tree.of_member(branch, member, machines)),
-        member: Some(wire::seated(&pool.project, pool.id, member.clone())),
+        findings: wire::findings(tree.member_findings(branch, member, nodes)),
+        member: Some(wire::member_from_entry(&pool.project, pool.id, member.clone())),
     });
     PoolStatus { members: members.collect(), pool: Some(wire::pool(pool.clone())) }
 }
@@ -97,16 +98,23 @@ impl LoadBalancers for Api {
     ) -> Result<Response<LoadBalancer>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateLoadBalancerRequest { project, spec, no_wait } = request.into_inner();
-        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = require_spec(spec)?;
         let change = CreateBalancer { spec: &spec };
-        let edited = self.editor.edit(&project, &caller.author(), &change).await;
-        // Wipes their private keys.
-        spec.certificates.into_iter().map(Given).for_each(drop);
-        let ((id, founded), version) = edited?;
+        let result = self.editor.edit(&project, &caller.author(), &change).await;
+        // Zeroize the private keys.
+        spec.certificates.into_iter().map(ZeroizingSpec).for_each(drop);
+        let ((id, created), version) = result?;
         if !no_wait {
-            self.try_balancer(&caller, &Place { project: project.clone(), id }, &founded, version).await?;
+            self.verify_or_roll_back_balancer(
+                &caller,
+                &ResourceRef { project: project.clone(), id },
+                &created,
+                version,
+            )
+            .await?;
         }
-        Ok(Response::new(self.shown(Stored { project, id, version, record: founded.record })))
+        Ok(Response::new(self.balancer_to_proto(Stored { project, id, version, record: created.record })))
     }
 
     async fn get_load_balancer(
@@ -115,9 +123,10 @@ impl LoadBalancers for Api {
     ) -> Result<Response<LoadBalancer>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetLoadBalancerRequest { project, load_balancer } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let stored = self.editor.object(Kind::Balancer, &project, id).await?;
-        Ok(Response::new(self.shown(stored)))
+        Ok(Response::new(self.balancer_to_proto(stored)))
     }
 
     async fn list_load_balancers(
@@ -127,9 +136,9 @@ impl LoadBalancers for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListLoadBalancersRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let listed = self.list(&caller, (Kind::Balancer, &project), page, |_: &BalancerRecord| true).await?;
-        let Listed { items, next_page_token } = listed;
-        let load_balancers = items.into_iter().map(|stored| self.shown(stored)).collect();
+        let listing = self.list(&caller, (Kind::Balancer, &project), page, |_: &BalancerRecord| true).await?;
+        let Listed { items, next_page_token } = listing;
+        let load_balancers = items.into_iter().map(|stored| self.balancer_to_proto(stored)).collect();
         Ok(Response::new(ListLoadBalancersResponse { load_balancers, next_page_token }))
     }
 
@@ -140,11 +149,12 @@ impl LoadBalancers for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateLoadBalancerRequest { project, load_balancer, spec, expected_version } =
             request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let spec = require_spec(spec)?;
         let change = UpdateBalancer { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(self.shown(Stored { project, id, version, record })))
+        Ok(Response::new(self.balancer_to_proto(Stored { project, id, version, record })))
     }
 
     async fn delete_load_balancer(
@@ -154,7 +164,8 @@ impl LoadBalancers for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteLoadBalancerRequest { project, load_balancer, expected_version, cascade } =
             request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let change = DeleteBalancer { id, expected: Version(expected_version), cascades: cascade };
         let version = self.delete_all(&project, &caller, &change).await?;
         Ok(Response::new(DeleteLoadBalancerResponse { version: version.0 }))
@@ -166,22 +177,22 @@ impl LoadBalancers for Api {
     ) -> Result<Response<GetLoadBalancerStatusResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetLoadBalancerStatusRequest { project, load_balancer } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         let tree = self.tree(&project, id).await?;
-        let machines = self.machines.living().await.map_err(EditError::from)?;
-        let mut pools: Vec<_> =
-            tree.pools.iter().map(|branch| pool_status(&tree, branch, &machines)).collect();
+        let nodes = self.nodes.living().await.map_err(EditError::from)?;
+        let mut pools: Vec<_> = tree.pools.iter().map(|branch| pool_status(&tree, branch, &nodes)).collect();
         // The status must not depend on PrismNET.
-        drop(tokio::time::timeout(EXPLAIN_TIMEOUT, self.name_blockers(&project, &mut pools)).await);
-        let progress = |(name, machine): (&String, &MachineRecord)| MachineProgress {
+        drop(tokio::time::timeout(EXPLAIN_TIMEOUT, self.explain_blocked_members(&project, &mut pools)).await);
+        let progress = |(name, node): (&String, &NodeRecord)| MachineProgress {
             name: name.clone(),
-            version: machine.version.0,
+            version: node.version.0,
         };
         Ok(Response::new(GetLoadBalancerStatusResponse {
-            listeners: listener_status(&tree, &machines),
+            listeners: listener_status(&tree, &nodes),
             pools,
-            machines: machines.iter().map(progress).collect(),
-            load_balancer: Some(self.shown(tree.balancer)),
+            machines: nodes.iter().map(progress).collect(),
+            load_balancer: Some(self.balancer_to_proto(tree.balancer)),
         }))
     }
 
@@ -191,7 +202,7 @@ impl LoadBalancers for Api {
     ) -> Result<Response<GetLoadBalancerStatsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetLoadBalancerStatsRequest { project, load_balancer } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
-        Ok(Response::new(self.stats(&place).await?))
+        let resource = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        Ok(Response::new(self.stats(&resource).await?))
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates. Their private keys go in and never come out.
+//! gRPC handlers for certificates. Private keys are accepted but never returned.
 
 use fiberlb_proto::v1::{
     Acme, Certificate, CertificateSpec, CreateCertificateRequest, DeleteCertificateRequest,
@@ -11,35 +11,35 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroize as _;
 
-use super::{Api, Caller, Listed, Place, given, wire::signed};
+use super::{Api, Caller, Listed, ResourceRef, require_spec, wire::saturating_i64};
 use crate::{
-    acme::{NOBODY_ANSWERS, NOBODY_ORDERS, OrderStatus},
-    certificates::Facts,
+    acme::{NO_LISTENER_MESSAGE, OVERDUE_MESSAGE, OrderStatus},
+    certificates::CertificateInfo,
     editor::{CreateCertificate, DeleteCertificate, Stored, UpdateCertificate},
     metadata::{acme::AcmeRecord, keys::Kind, records::CertificateRecord},
 };
 
-/// What a request says of a certificate. The files in it are wiped when it is dropped.
-pub(super) struct Given(pub(super) CertificateSpec);
+/// A certificate spec whose certificate and private key are zeroized on drop.
+pub(super) struct ZeroizingSpec(pub(super) CertificateSpec);
 
-impl Drop for Given {
+impl Drop for ZeroizingSpec {
     fn drop(&mut self) {
-        // Either file may have the key in it.
+        // Either field may contain the private key.
         self.0.certificate.zeroize();
         self.0.private_key.zeroize();
     }
 }
 
-fn acme(record: AcmeRecord) -> Acme {
-    let is_neglected = record.standing(unix_ms()) == OrderStatus::Neglected;
+fn acme_to_proto(record: AcmeRecord) -> Acme {
+    let is_overdue = record.order_status(unix_ms()) == OrderStatus::Neglected;
     Acme {
         dns_names: record.hosts,
         placeholder: record.is_placeholder,
-        next_order_unix_ms: signed(record.due_unix_ms),
+        next_order_unix_ms: saturating_i64(record.due_unix_ms),
         failure: match record.failure.as_str() {
-            _ if is_neglected => NOBODY_ORDERS.to_owned(),
+            _ if is_overdue => OVERDUE_MESSAGE.to_owned(),
             // The stored text is a marker that earlier releases compare.
-            NOBODY_ANSWERS => {
+            NO_LISTENER_MESSAGE => {
                 "the project has no HTTPS listener to serve the challenge; the order starts once it has one"
                     .to_owned()
             }
@@ -48,8 +48,9 @@ fn acme(record: AcmeRecord) -> Acme {
     }
 }
 
-fn shown(Stored { project, id, version, record }: Stored<CertificateRecord>) -> Certificate {
-    let Facts { dns_names, not_before_unix_s, not_after_unix_s, fingerprint } = Facts::read(&record.chain);
+fn certificate_to_proto(Stored { project, id, version, record }: Stored<CertificateRecord>) -> Certificate {
+    let CertificateInfo { dns_names, not_before_unix_s, not_after_unix_s, fingerprint } =
+        CertificateInfo::from_pem(&record.chain);
     Certificate {
         id: id.to_string(),
         project_id: project,
@@ -61,11 +62,11 @@ fn shown(Stored { project, id, version, record }: Stored<CertificateRecord>) -> 
         fingerprint,
         certificate: record.chain,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         crl: record.crl,
-        acme: record.acme.map(acme),
+        acme: record.acme.map(acme_to_proto),
     }
 }
 
@@ -77,11 +78,12 @@ impl Certificates for Api {
     ) -> Result<Response<Certificate>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateCertificateRequest { project, spec } = request.into_inner();
-        let spec = spec.map(Given);
-        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
+        let spec = spec.map(ZeroizingSpec);
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = require_spec(spec)?;
         let change = CreateCertificate { spec: &spec.0 };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(shown(Stored { project, id, version, record })))
+        Ok(Response::new(certificate_to_proto(Stored { project, id, version, record })))
     }
 
     async fn get_certificate(
@@ -90,9 +92,10 @@ impl Certificates for Api {
     ) -> Result<Response<Certificate>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetCertificateRequest { project, certificate } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Certificate, &certificate).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Certificate, &certificate).await?;
         let stored = self.editor.object(Kind::Certificate, &project, id).await?;
-        Ok(Response::new(shown(stored)))
+        Ok(Response::new(certificate_to_proto(stored)))
     }
 
     async fn list_certificates(
@@ -102,10 +105,10 @@ impl Certificates for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListCertificatesRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let is_wanted = |_: &CertificateRecord| true;
+        let filter = |_: &CertificateRecord| true;
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Certificate, &project), page, is_wanted).await?;
-        let certificates = items.into_iter().map(shown).collect();
+            self.list(&caller, (Kind::Certificate, &project), page, filter).await?;
+        let certificates = items.into_iter().map(certificate_to_proto).collect();
         Ok(Response::new(ListCertificatesResponse { certificates, next_page_token }))
     }
 
@@ -115,12 +118,13 @@ impl Certificates for Api {
     ) -> Result<Response<Certificate>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateCertificateRequest { project, certificate, spec, expected_version } = request.into_inner();
-        let spec = spec.map(Given);
-        let Place { project, id } = self.find(&caller, &project, Kind::Certificate, &certificate).await?;
-        let spec = given(spec)?;
+        let spec = spec.map(ZeroizingSpec);
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Certificate, &certificate).await?;
+        let spec = require_spec(spec)?;
         let change = UpdateCertificate { id, spec: &spec.0, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(shown(Stored { project, id, version, record })))
+        Ok(Response::new(certificate_to_proto(Stored { project, id, version, record })))
     }
 
     async fn delete_certificate(
@@ -129,7 +133,8 @@ impl Certificates for Api {
     ) -> Result<Response<DeleteCertificateResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteCertificateRequest { project, certificate, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Certificate, &certificate).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::Certificate, &certificate).await?;
         let change = DeleteCertificate { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteCertificateResponse { version: version.0 }))

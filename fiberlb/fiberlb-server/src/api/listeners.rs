@@ -1,4 +1,4 @@
-//! Listeners.
+//! gRPC handlers for listeners.
 
 use fiberlb_proto::v1::{
     CreateListenerRequest, DeleteListenerRequest, DeleteListenerResponse, GetListenerRequest,
@@ -9,7 +9,7 @@ use metadata_store::Version;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Listed, Place, given, wire};
+use super::{Api, Caller, Listed, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateListener, DeleteListener, Stored, UpdateListener},
     metadata::{keys::Kind, records::ListenerRecord},
@@ -23,13 +23,19 @@ impl Listeners for Api {
     ) -> Result<Response<Listener>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateListenerRequest { project, load_balancer, spec, no_wait } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
-        let (Place { project, id: balancer }, spec) = (place, given(spec)?);
-        let pool = self.pool(&project, spec.default_pool.as_deref()).await?;
+        let resource = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id: balancer } = resource;
+        let spec = require_spec(spec)?;
+        let pool = self.resolve_pool(&project, spec.default_pool.as_deref()).await?;
         let change = CreateListener { balancer, spec: &spec, pool };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         if !no_wait {
-            self.try_listener(&caller, &Place { project: project.clone(), id }, version).await?;
+            self.verify_or_roll_back_listener(
+                &caller,
+                &ResourceRef { project: project.clone(), id },
+                version,
+            )
+            .await?;
         }
         Ok(Response::new(wire::listener(Stored { project, id, version, record })))
     }
@@ -37,7 +43,7 @@ impl Listeners for Api {
     async fn get_listener(&self, request: Request<GetListenerRequest>) -> Result<Response<Listener>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetListenerRequest { project, listener } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
         let stored = self.editor.object(Kind::Listener, &project, id).await?;
         Ok(Response::new(wire::listener(stored)))
     }
@@ -48,11 +54,11 @@ impl Listeners for Api {
     ) -> Result<Response<ListListenersResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListListenersRequest { project, load_balancer, page_size, page_token } = request.into_inner();
-        let (project, balancer) = self.filter(&caller, project, &load_balancer).await?;
-        let is_wanted = |record: &ListenerRecord| balancer.is_none_or(|balancer| record.balancer == balancer);
+        let (project, balancer) = self.resolve_list_scope(&caller, project, &load_balancer).await?;
+        let filter = |record: &ListenerRecord| balancer.is_none_or(|balancer| record.balancer == balancer);
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Listener, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::Listener, &project), page, filter).await?;
         let listeners = items.into_iter().map(wire::listener).collect();
         Ok(Response::new(ListListenersResponse { listeners, next_page_token }))
     }
@@ -63,9 +69,9 @@ impl Listeners for Api {
     ) -> Result<Response<Listener>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateListenerRequest { project, listener, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let spec = given(spec)?;
-        let pool = self.pool(&project, spec.default_pool.as_deref()).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let spec = require_spec(spec)?;
+        let pool = self.resolve_pool(&project, spec.default_pool.as_deref()).await?;
         let change = UpdateListener { id, spec: &spec, pool, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::listener(Stored { project, id, version, record })))
@@ -77,7 +83,7 @@ impl Listeners for Api {
     ) -> Result<Response<DeleteListenerResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteListenerRequest { project, listener, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
         let change = DeleteListener { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteListenerResponse { version: version.0 }))

@@ -1,4 +1,4 @@
-//! The machines that balance load.
+//! gRPC handlers for load balancer nodes.
 
 use std::time::Duration;
 
@@ -17,16 +17,16 @@ use crate::{
     metadata::{
         addresses::RouterRecord,
         keys,
-        records::{MachineRecord, Remark},
+        records::{NodeRecord, StatusMessage},
     },
     spec::quoted,
 };
 
 const WAIT_MS_MAX: u32 = 5_000;
 
-fn machine((name, record): (String, MachineRecord)) -> Machine {
-    let count = |remarks: &[Remark]| {
-        let count = remarks.iter().map(|remark| remark.ids.len()).sum::<usize>();
+fn node_to_proto((name, record): (String, NodeRecord)) -> Machine {
+    let count = |failures: &[StatusMessage]| {
+        let count = failures.iter().map(|failure| failure.ids.len()).sum::<usize>();
         u32::try_from(count).unwrap_or(u32::MAX)
     };
     let routers = record.routers.into_iter().map(|(address, RouterRecord { is_up, message })| Router {
@@ -37,7 +37,7 @@ fn machine((name, record): (String, MachineRecord)) -> Machine {
     Machine {
         name,
         version: record.version.0,
-        reported_unix_ms: wire::signed(record.reported_unix_ms),
+        reported_unix_ms: wire::saturating_i64(record.reported_unix_ms),
         failed_listeners: count(&record.listeners),
         failed_members: count(&record.members),
         addresses: record.addresses.iter().map(ToString::to_string).collect(),
@@ -52,9 +52,9 @@ impl Machines for Api {
         request: Request<ListMachinesRequest>,
     ) -> Result<Response<ListMachinesResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
-        let machines = self.machines.all().await.map_err(EditError::from)?;
-        let machines = machines.into_iter().map(machine).collect();
-        Ok(Response::new(ListMachinesResponse { machines }))
+        let nodes = self.nodes.all().await.map_err(EditError::from)?;
+        let nodes = nodes.into_iter().map(node_to_proto).collect();
+        Ok(Response::new(ListMachinesResponse { machines: nodes }))
     }
 
     async fn await_version(
@@ -64,11 +64,11 @@ impl Machines for Api {
         Caller::admit(&request, Action::Read)?;
         let AwaitVersionRequest { version, wait_ms } = request.into_inner();
         let wait_ms = if wait_ms == 0 { WAIT_MS_MAX } else { wait_ms.min(WAIT_MS_MAX) };
-        let limit = Duration::from_millis(wait_ms.into());
-        let progress = self.machines.wait_for(Version(version), limit).await.map_err(EditError::from)?;
-        let Progress { waiting_for, machines } = progress;
-        let machines = u32::try_from(machines).unwrap_or(u32::MAX);
-        Ok(Response::new(AwaitVersionResponse { waiting_for, machines }))
+        let timeout = Duration::from_millis(wait_ms.into());
+        let progress = self.nodes.wait_for(Version(version), timeout).await.map_err(EditError::from)?;
+        let Progress { waiting_for, machines: nodes } = progress;
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+        Ok(Response::new(AwaitVersionResponse { waiting_for, machines: nodes }))
     }
 
     async fn remove_machine(
@@ -77,17 +77,17 @@ impl Machines for Api {
     ) -> Result<Response<RemoveMachineResponse>, Status> {
         Caller::admit_operator(&request, Action::Admin)?;
         let name = request.into_inner().name;
-        let key = keys::machine(&name);
+        let key = keys::node(&name);
         let store = self.editor.store();
-        let found = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
+        let record = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
         let missing = || Status::not_found(format!("there is no node {}", quoted(&name)));
-        let version = found.ok_or_else(missing)?.version;
+        let version = record.ok_or_else(missing)?.version;
         match store.compare_and_delete(&key, version).await {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
                 "node {name} is still up: it has just reported its status"
             ))),
-            removed => {
-                removed.map_err(EditError::from)?;
+            result => {
+                result.map_err(EditError::from)?;
                 Ok(Response::new(RemoveMachineResponse {}))
             }
         }

@@ -1,4 +1,4 @@
-//! Members of pools.
+//! gRPC handlers for pool members.
 
 use fiberlb_proto::v1::{
     CreateMemberRequest, DeleteMemberRequest, DeleteMemberResponse, GetMemberRequest, ListMembersRequest,
@@ -8,9 +8,9 @@ use metadata_store::{Record, Version};
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Listed, Place, given, wire};
+use super::{Api, Caller, Listed, ResourceRef, require_spec, wire};
 use crate::{
-    editor::{CreateMember, DeleteMember, UpdateMember, member_of},
+    editor::{CreateMember, DeleteMember, UpdateMember, decode_member},
     metadata::{
         keys::{self, Kind},
         records::PoolRecord,
@@ -22,19 +22,19 @@ impl Members for Api {
     async fn create_member(&self, request: Request<CreateMemberRequest>) -> Result<Response<Member>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateMemberRequest { project, pool, spec } = request.into_inner();
-        let Place { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let spec = require_spec(spec)?;
         let change = CreateMember { pool, spec: &spec };
         let ((address, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(wire::seated(&project, pool, (address, version, record))))
+        Ok(Response::new(wire::member_from_entry(&project, pool, (address, version, record))))
     }
 
     async fn get_member(&self, request: Request<GetMemberRequest>) -> Result<Response<Member>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetMemberRequest { project, pool, member } = request.into_inner();
-        let Place { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        let (seat, version, record) = self.editor.member(&project, pool, &member).await?;
-        Ok(Response::new(wire::member(&project, &seat, version, record)))
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let (slot, version, record) = self.editor.member(&project, pool, &member).await?;
+        Ok(Response::new(wire::member(&project, &slot, version, record)))
     }
 
     async fn list_members(
@@ -43,24 +43,25 @@ impl Members for Api {
     ) -> Result<Response<ListMembersResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListMembersRequest { project, pool, page_size, page_token } = request.into_inner();
-        let Place { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        // A pool without members is another answer than none.
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        // A missing pool is an error, not an empty list.
         self.editor.object::<PoolRecord>(Kind::Pool, &project, pool).await?;
-        let read = |found: &Record| Ok(Some(wire::seated(&project, pool, member_of(found)?)));
-        let listed = self.page(&keys::members(&project, pool), (page_size, &page_token), read).await?;
-        let Listed { items: members, next_page_token } = listed;
+        let decode =
+            |record: &Record| Ok(Some(wire::member_from_entry(&project, pool, decode_member(record)?)));
+        let listing = self.page(&keys::members(&project, pool), (page_size, &page_token), decode).await?;
+        let Listed { items: members, next_page_token } = listing;
         Ok(Response::new(ListMembersResponse { members, next_page_token }))
     }
 
     async fn update_member(&self, request: Request<UpdateMemberRequest>) -> Result<Response<Member>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateMemberRequest { project, pool, member, spec, expected_version } = request.into_inner();
-        let Place { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        let spec = given(spec)?;
-        let (seat, ..) = self.editor.member(&project, pool, &member).await?;
-        let change = UpdateMember { seat, spec: &spec, expected: Version(expected_version) };
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let spec = require_spec(spec)?;
+        let (slot, ..) = self.editor.member(&project, pool, &member).await?;
+        let change = UpdateMember { slot, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(wire::member(&project, &change.seat, version, record)))
+        Ok(Response::new(wire::member(&project, &change.slot, version, record)))
     }
 
     async fn delete_member(
@@ -69,9 +70,9 @@ impl Members for Api {
     ) -> Result<Response<DeleteMemberResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteMemberRequest { project, pool, member, expected_version } = request.into_inner();
-        let Place { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        let (seat, ..) = self.editor.member(&project, pool, &member).await?;
-        let change = DeleteMember { seat, expected: Version(expected_version) };
+        let ResourceRef { project, id: pool } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let (slot, ..) = self.editor.member(&project, pool, &member).await?;
+        let change = DeleteMember { slot, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteMemberResponse { version: version.0 }))
     }

@@ -1,15 +1,19 @@
 //! Octavia's v2 REST API, so that `openstack loadbalancer`, Terraform and others work with FiberLB unchanged.
 //!
-//! It is a translation: a request becomes what a call of the gRPC API would be and goes the same way, through [`super::Caller`], the
-//! [`Editor`](crate::editor::Editor) and [`crate::spec`]. So no rule stands twice. What comes back is shown as Octavia shows it.
+//! This is a translation layer. Each request becomes the equivalent gRPC request and takes the same path,
+//! through [`super::Caller`], the [`Editor`](crate::editor::Editor) and [`crate::spec`], so no rule is
+//! implemented twice. The result is rendered in Octavia's format.
 //!
-//! To let in what the data plane has learned, begin in `words`: it has everything that Octavia knows and FiberLB does not do yet. How a
-//! request is read is in `wanted`, how an answer looks in `shown`, and what a status means in `standing`.
+//! To expose a new data plane feature, start in `enums`, which lists every Octavia option that FiberLB does
+//! not support yet. `specs` parses requests, `views` renders responses and `status` computes statuses.
 //!
-//! # What is different
-//! - Nothing is ever immutable: a change that follows another one is taken at once, and never refused with 409 for that.
-//! - Address pools are the subnets and networks that there are. Ids of others are noted and given back.
-//! - Barbican is on the same port. Its secrets and containers are certificates of ours, and a private key never comes out.
+//! # Differences from Octavia
+//! - Resources are never immutable. A change that follows another is accepted immediately, instead of failing
+//!   with 409.
+//! - Address pools appear as the available subnets and networks. Other subnet and network ids are stored and
+//!   echoed.
+//! - Barbican is served on the same port. Its secrets and containers are FiberLB certificates, and private
+//!   keys are never returned.
 
 mod balancers;
 mod containers;
@@ -44,19 +48,20 @@ use photon_runtime::Budget;
 
 use super::Api;
 
-/// What clients find in the catalogue.
-pub(crate) const OFFERS: [Offer; 3] = [
+/// The entries in Keystone's service catalog.
+pub(crate) const CATALOG_ENTRIES: [Offer; 3] = [
     Offer { kind: "load-balancer", path: "/load-balancer", version: None },
-    // Clients look there for the subnets that load balancers are in.
+    // Clients look up the subnets of load balancers here.
     Offer { kind: "network", path: "/network", version: None },
-    // And here for the certificates of listeners.
+    // Clients look up the certificates of listeners here.
     Offer { kind: "key-manager", path: secrets::PATH, version: None },
 ];
 
-/// Octavia's API is below each of these: with the catalogue's path and for who is told the port alone, by both names of the version.
+/// The base paths of Octavia's API: with the catalog's prefix and, for clients configured with only the port,
+/// without it, each in both spellings of the version.
 const BASES: [&str; 4] = ["/load-balancer/v2.0", "/load-balancer/v2", "/v2.0", "/v2"];
 
-/// What the paths are answered from.
+/// The state shared by the Octavia handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Octavia {
     api: Api,
@@ -67,62 +72,69 @@ pub(crate) struct Octavia {
 
 impl Octavia {
     pub(crate) fn new(api: &Api, keystone: Keystone) -> Self {
-        let api = Api { editor: api.editor.sharing_names(), ..api.clone() };
+        let api = Api { editor: api.editor.with_duplicate_names(), ..api.clone() };
         Self { api, keystone, requests: Budget::default() }
     }
 
-    /// All that is answered on the port.
+    /// Returns all routes served on the Octavia port.
     pub(crate) fn routes(self) -> Router {
         let keystone = self.keystone.routes();
-        let routes: Router<Self> = BASES.iter().fold(Router::new(), |routes, base| routes.merge(below(base)));
+        let routes: Router<Self> =
+            BASES.iter().fold(Router::new(), |routes, base| routes.merge(routes_under(base)));
         routes
             .route("/load-balancer", get(discovery::versions))
             .route("/load-balancer/", get(discovery::versions))
             .merge(networks::routes())
             .merge(secrets::routes())
-            .fallback(discovery::nothing)
+            .fallback(discovery::not_found)
             .with_state(self)
             .merge(keystone)
     }
 }
 
-/// Octavia's paths below a base.
-fn below(base: &str) -> Router<Octavia> {
-    let at = |path: &str| format!("{base}/lbaas/{path}");
+/// Returns Octavia's routes under `base`.
+fn routes_under(base: &str) -> Router<Octavia> {
+    let lbaas = |path: &str| format!("{base}/lbaas/{path}");
     Router::new()
         .route(base, get(discovery::version))
-        .route(&at("loadbalancers"), get(balancers::list).post(balancers::create))
+        .route(&lbaas("loadbalancers"), get(balancers::list).post(balancers::create))
         .route(
-            &at("loadbalancers/{id}"),
+            &lbaas("loadbalancers/{id}"),
             get(balancers::show).put(balancers::update).delete(balancers::delete),
         )
-        .route(&at("loadbalancers/{id}/status"), get(balancers::status))
-        .route(&at("loadbalancers/{id}/stats"), get(stats::balancer))
-        .route(&at("loadbalancers/{id}/failover"), put(balancers::fail_over))
-        .route(&at("listeners"), get(listeners::list).post(listeners::create))
-        .route(&at("listeners/{id}"), get(listeners::show).put(listeners::update).delete(listeners::delete))
-        .route(&at("listeners/{id}/stats"), get(stats::listener))
-        .route(&at("pools"), get(pools::list).post(pools::create))
-        .route(&at("pools/{id}"), get(pools::show).put(pools::update).delete(pools::delete))
-        .route(&at("pools/{pool}/members"), get(members::list).post(members::create).put(members::replace))
+        .route(&lbaas("loadbalancers/{id}/status"), get(balancers::status))
+        .route(&lbaas("loadbalancers/{id}/stats"), get(stats::balancer))
+        .route(&lbaas("loadbalancers/{id}/failover"), put(balancers::fail_over))
+        .route(&lbaas("listeners"), get(listeners::list).post(listeners::create))
         .route(
-            &at("pools/{pool}/members/{id}"),
+            &lbaas("listeners/{id}"),
+            get(listeners::show).put(listeners::update).delete(listeners::delete),
+        )
+        .route(&lbaas("listeners/{id}/stats"), get(stats::listener))
+        .route(&lbaas("pools"), get(pools::list).post(pools::create))
+        .route(&lbaas("pools/{id}"), get(pools::show).put(pools::update).delete(pools::delete))
+        .route(&lbaas("pools/{pool}/members"), get(members::list).post(members::create).put(members::replace))
+        .route(
+            &lbaas("pools/{pool}/members/{id}"),
             get(members::show).put(members::update).delete(members::delete),
         )
-        .route(&at("healthmonitors"), get(monitors::list).post(monitors::create))
-        .route(&at("healthmonitors/{id}"), get(monitors::show).put(monitors::update).delete(monitors::delete))
-        .route(&at("l7policies"), get(policies::list).post(policies::create))
-        .route(&at("l7policies/{id}"), get(policies::show).put(policies::update).delete(policies::delete))
-        .route(&at("l7policies/{policy}/rules"), get(rules::list).post(rules::create))
+        .route(&lbaas("healthmonitors"), get(monitors::list).post(monitors::create))
         .route(
-            &at("l7policies/{policy}/rules/{id}"),
+            &lbaas("healthmonitors/{id}"),
+            get(monitors::show).put(monitors::update).delete(monitors::delete),
+        )
+        .route(&lbaas("l7policies"), get(policies::list).post(policies::create))
+        .route(&lbaas("l7policies/{id}"), get(policies::show).put(policies::update).delete(policies::delete))
+        .route(&lbaas("l7policies/{policy}/rules"), get(rules::list).post(rules::create))
+        .route(
+            &lbaas("l7policies/{policy}/rules/{id}"),
             get(rules::show).put(rules::update).delete(rules::delete),
         )
-        .route(&at("quotas"), get(quotas::list))
-        .route(&at("quotas/defaults"), get(quotas::defaults))
-        .route(&at("quotas/{project}"), get(quotas::show).put(quotas::update).delete(quotas::reset))
-        .route(&at("providers"), get(discovery::providers))
-        .route(&at("{kind}"), get(discovery::none).post(discovery::refuse))
+        .route(&lbaas("quotas"), get(quotas::list))
+        .route(&lbaas("quotas/defaults"), get(quotas::defaults))
+        .route(&lbaas("quotas/{project}"), get(quotas::show).put(quotas::update).delete(quotas::reset))
+        .route(&lbaas("providers"), get(discovery::providers))
+        .route(&lbaas("{kind}"), get(discovery::list_unsupported).post(discovery::create_unsupported))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Policies of listeners.
+//! gRPC handlers for the L7 policies of listeners.
 
 use fiberlb_proto::v1::{
     CompareType, CreatePolicyRequest, DeletePolicyRequest, DeletePolicyResponse, GetPolicyRequest,
@@ -10,8 +10,8 @@ use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Api, Caller, Place, given,
-    wire::{self, notes, signed},
+    Api, Caller, ResourceRef, require_spec,
+    wire::{self, notes, saturating_i64},
 };
 use crate::{
     editor::{CreatePolicy, DeletePolicy, Stored, UpdatePolicy, find_policy},
@@ -22,8 +22,13 @@ use crate::{
     },
 };
 
-/// A policy of a listener behind so many others.
-pub(super) fn shown(listener: &Place, version: Version, index: usize, record: PolicyRecord) -> Policy {
+/// Converts a policy record. `index` is its zero-based position in the listener.
+pub(super) fn policy_to_proto(
+    listener: &ResourceRef,
+    version: Version,
+    index: usize,
+    record: PolicyRecord,
+) -> Policy {
     let mut policy = Policy {
         id: record.id.to_string(),
         project_id: listener.project.clone(),
@@ -32,10 +37,14 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
         description: record.description,
         admin_state_up: record.is_enabled,
         position: u32::try_from(index + 1).unwrap_or(u32::MAX),
-        rules: record.rules.into_iter().map(|stored| rule(stored, record.stamp.created_unix_ms)).collect(),
+        rules: record
+            .rules
+            .into_iter()
+            .map(|stored| rule_to_proto(stored, record.stamp.created_unix_ms))
+            .collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
         ..Policy::default()
@@ -43,11 +52,13 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
     let action = match record.action {
         ActionRecord::Reject => PolicyAction::Reject,
         ActionRecord::RedirectToUrl { url, status } => {
-            (policy.redirect_url, policy.redirect_http_code) = (url, status.into());
+            policy.redirect_url = url;
+            policy.redirect_http_code = status.into();
             PolicyAction::RedirectToUrl
         }
         ActionRecord::RedirectPrefix { prefix, status } => {
-            (policy.redirect_prefix, policy.redirect_http_code) = (prefix, status.into());
+            policy.redirect_prefix = prefix;
+            policy.redirect_http_code = status.into();
             PolicyAction::RedirectPrefix
         }
         ActionRecord::Forward { pools, rewrite } => {
@@ -68,9 +79,9 @@ pub(super) fn shown(listener: &Place, version: Version, index: usize, record: Po
     policy
 }
 
-fn rule(record: RuleRecord, policy_created_unix_ms: u64) -> PolicyRule {
+fn rule_to_proto(record: RuleRecord, policy_created_unix_ms: u64) -> PolicyRule {
     let [created_unix_ms, updated_unix_ms] =
-        record.times_unix_ms.unwrap_or([policy_created_unix_ms; 2]).map(signed);
+        record.times_unix_ms.unwrap_or([policy_created_unix_ms; 2]).map(saturating_i64);
     let (kind, key) = match record.part {
         PartRecord::HostName => (RuleType::HostName, String::new()),
         PartRecord::Path => (RuleType::Path, String::new()),
@@ -103,17 +114,17 @@ fn rule(record: RuleRecord, policy_created_unix_ms: u64) -> PolicyRule {
 }
 
 impl Api {
-    /// The listener that a request names, and its policies.
-    async fn listener(
+    /// Resolves a listener, and returns its version and policies.
+    async fn listener_policies(
         &self,
         caller: &Caller,
         project: &str,
-        named: &str,
-    ) -> Result<(Place, Version, Vec<PolicyRecord>), Status> {
-        let place = self.find(caller, project, Kind::Listener, named).await?;
+        name_or_id: &str,
+    ) -> Result<(ResourceRef, Version, Vec<PolicyRecord>), Status> {
+        let resource = self.find(caller, project, Kind::Listener, name_or_id).await?;
         let stored: Stored<ListenerRecord> =
-            self.editor.object(Kind::Listener, &place.project, place.id).await?;
-        Ok((place, stored.version, stored.record.handling.policies))
+            self.editor.object(Kind::Listener, &resource.project, resource.id).await?;
+        Ok((resource, stored.version, stored.record.handling.policies))
     }
 }
 
@@ -122,18 +133,19 @@ impl Policies for Api {
     async fn create_policy(&self, request: Request<CreatePolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreatePolicyRequest { project, listener, spec } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let change = CreatePolicy { listener: place.id, spec: &given(spec)? };
-        let ((index, record), version) = self.editor.edit(&place.project, &caller.author(), &change).await?;
-        Ok(Response::new(shown(&place, version, index, record)))
+        let resource = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let change = CreatePolicy { listener: resource.id, spec: &require_spec(spec)? };
+        let ((index, record), version) =
+            self.editor.edit(&resource.project, &caller.author(), &change).await?;
+        Ok(Response::new(policy_to_proto(&resource, version, index, record)))
     }
 
     async fn get_policy(&self, request: Request<GetPolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetPolicyRequest { project, listener, policy } = request.into_inner();
-        let (place, version, mut policies) = self.listener(&caller, &project, &listener).await?;
+        let (resource, version, mut policies) = self.listener_policies(&caller, &project, &listener).await?;
         let index = find_policy(&policies, &policy)?;
-        Ok(Response::new(shown(&place, version, index, policies.swap_remove(index))))
+        Ok(Response::new(policy_to_proto(&resource, version, index, policies.swap_remove(index))))
     }
 
     async fn list_policies(
@@ -142,20 +154,23 @@ impl Policies for Api {
     ) -> Result<Response<ListPoliciesResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListPoliciesRequest { project, listener } = request.into_inner();
-        let (place, version, policies) = self.listener(&caller, &project, &listener).await?;
+        let (resource, version, policies) = self.listener_policies(&caller, &project, &listener).await?;
         let policies = policies.into_iter().enumerate();
-        let policies = policies.map(|(index, record)| shown(&place, version, index, record)).collect();
+        let policies =
+            policies.map(|(index, record)| policy_to_proto(&resource, version, index, record)).collect();
         Ok(Response::new(ListPoliciesResponse { policies }))
     }
 
     async fn update_policy(&self, request: Request<UpdatePolicyRequest>) -> Result<Response<Policy>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdatePolicyRequest { project, listener, policy, spec, expected_version } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Listener, &listener).await?;
-        let (spec, expected) = (given(spec)?, Version(expected_version));
-        let change = UpdatePolicy { listener: place.id, policy: &policy, spec: &spec, expected };
-        let ((index, record), version) = self.editor.edit(&place.project, &caller.author(), &change).await?;
-        Ok(Response::new(shown(&place, version, index, record)))
+        let resource = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let spec = require_spec(spec)?;
+        let expected = Version(expected_version);
+        let change = UpdatePolicy { listener: resource.id, policy: &policy, spec: &spec, expected };
+        let ((index, record), version) =
+            self.editor.edit(&resource.project, &caller.author(), &change).await?;
+        Ok(Response::new(policy_to_proto(&resource, version, index, record)))
     }
 
     async fn delete_policy(
@@ -164,7 +179,7 @@ impl Policies for Api {
     ) -> Result<Response<DeletePolicyResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeletePolicyRequest { project, listener, policy, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Listener, &listener).await?;
         let change = DeletePolicy { listener: id, policy: &policy, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeletePolicyResponse { version: version.0 }))

@@ -1,4 +1,4 @@
-//! Pools.
+//! gRPC handlers for pools.
 
 use fiberlb_proto::v1::{
     CreatePoolRequest, DeletePoolRequest, DeletePoolResponse, GetPoolRequest, ListPoolsRequest,
@@ -8,7 +8,7 @@ use metadata_store::Version;
 use photon_runtime::Action;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Listed, Place, given, wire};
+use super::{Api, Caller, Listed, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreatePool, DeletePool, Stored, UpdatePool},
     metadata::{keys::Kind, records::PoolRecord},
@@ -19,8 +19,9 @@ impl Pools for Api {
     async fn create_pool(&self, request: Request<CreatePoolRequest>) -> Result<Response<Pool>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreatePoolRequest { project, load_balancer, spec } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
-        let (Place { project, id: balancer }, spec) = (place, given(spec)?);
+        let resource = self.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id: balancer } = resource;
+        let spec = require_spec(spec)?;
         let change = CreatePool { balancer, spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::pool(Stored { project, id, version, record })))
@@ -29,7 +30,7 @@ impl Pools for Api {
     async fn get_pool(&self, request: Request<GetPoolRequest>) -> Result<Response<Pool>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetPoolRequest { project, pool } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
         let stored = self.editor.object(Kind::Pool, &project, id).await?;
         Ok(Response::new(wire::pool(stored)))
     }
@@ -40,11 +41,11 @@ impl Pools for Api {
     ) -> Result<Response<ListPoolsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListPoolsRequest { project, load_balancer, page_size, page_token } = request.into_inner();
-        let (project, balancer) = self.filter(&caller, project, &load_balancer).await?;
-        let is_wanted = |record: &PoolRecord| balancer.is_none_or(|balancer| record.balancer == balancer);
+        let (project, balancer) = self.resolve_list_scope(&caller, project, &load_balancer).await?;
+        let filter = |record: &PoolRecord| balancer.is_none_or(|balancer| record.balancer == balancer);
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Pool, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::Pool, &project), page, filter).await?;
         let pools = items.into_iter().map(wire::pool).collect();
         Ok(Response::new(ListPoolsResponse { pools, next_page_token }))
     }
@@ -52,8 +53,8 @@ impl Pools for Api {
     async fn update_pool(&self, request: Request<UpdatePoolRequest>) -> Result<Response<Pool>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdatePoolRequest { project, pool, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let spec = require_spec(spec)?;
         let change = UpdatePool { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::pool(Stored { project, id, version, record })))
@@ -65,7 +66,7 @@ impl Pools for Api {
     ) -> Result<Response<DeletePoolResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeletePoolRequest { project, pool, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Pool, &pool).await?;
         let change = DeletePool { id, expected: Version(expected_version) };
         let version = self.delete_all(&project, &caller, &change).await?;
         Ok(Response::new(DeletePoolResponse { version: version.0 }))

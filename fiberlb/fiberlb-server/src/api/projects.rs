@@ -18,11 +18,11 @@ use crate::{
 };
 
 impl Api {
-    async fn held(&self, project: String, held: &QuotaUsage) -> Result<Response<Project>, Status> {
+    async fn usage_response(&self, project: String, usage: &QuotaUsage) -> Result<Response<Project>, Status> {
         let [records, bytes] = self
             .editor
             .metadata
-            .quotas(self.editor.store(), &project, held)
+            .quotas(self.editor.store(), &project, usage)
             .await
             .map_err(EditError::from)?;
         let name = self.projects.name(&project);
@@ -31,13 +31,13 @@ impl Api {
             metadata_records_max: records.limit,
             metadata_bytes: bytes.used,
             metadata_bytes_max: bytes.limit,
-            ..wire::project(project, name, held)
+            ..wire::project(project, name, usage)
         }))
     }
 }
 
-/// Whether it is the id of a project that can be deleted, as it stands in records.
-fn is_id(text: &str) -> bool {
+/// True if `text` is the id of a deletable project, in the form that records use.
+fn is_deletable_project_id(text: &str) -> bool {
     Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
@@ -46,8 +46,8 @@ impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
-        let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        self.held(project, &held).await
+        let usage = self.editor.quota_usage(&project).await.map_err(EditError::from)?;
+        self.usage_response(project, &usage).await
     }
 
     async fn limit_project(
@@ -75,9 +75,9 @@ impl Projects for Api {
         ];
         let metadata_limits =
             vec![(MetadataKind::Records, metadata_records_max), (MetadataKind::Bytes, metadata_bytes_max)];
-        let (held, _) =
+        let (usage, _) =
             self.editor.edit(&project, &caller.author(), &LimitProject { limits, metadata_limits }).await?;
-        self.held(project, &held).await
+        self.usage_response(project, &usage).await
     }
 
     async fn close_project(
@@ -86,14 +86,14 @@ impl Projects for Api {
     ) -> Result<Response<CloseProjectResponse>, Status> {
         let caller = Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
-        // The project is not looked up: whether this process knows it already makes no difference.
-        if !is_id(&id) {
+        // Do not look the project up: closing must work even if this process has not seen it yet.
+        if !is_deletable_project_id(&id) {
             let accepted = "the id of a project other than default";
             return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
         }
         if is_trial {
-            let mut held = self.editor.held(&id).await.map_err(EditError::from)?;
-            held.close(&DELETION_BLOCKERS).map_err(EditError::from)?;
+            let mut usage = self.editor.quota_usage(&id).await.map_err(EditError::from)?;
+            usage.close(&DELETION_BLOCKERS).map_err(EditError::from)?;
         } else {
             self.editor.edit(&id, &caller.author(), &CloseProject).await?;
         }

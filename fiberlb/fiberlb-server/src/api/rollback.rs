@@ -1,7 +1,8 @@
 //! Rolls back a new listener that no node can bind.
 //!
-//! Only the machines know which ports other programs have and which addresses are theirs, and they learn of a listener from its record. So
-//! the record is written first, and the caller is answered when one machine serves it or all have failed.
+//! Only the nodes know their own addresses and which ports other programs use, and they learn about a
+//! listener from its record. The record is therefore written first, and the response waits until one node
+//! serves the listener or all have failed.
 
 use std::time::Duration;
 
@@ -9,128 +10,141 @@ use metadata_store::Version;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Api, Caller, Place};
+use super::{Api, Caller, ResourceRef};
 use crate::{
-    editor::{DeleteBalancer, DeleteCertificate, DeleteListener, Founded},
-    metadata::records::MachineRecord,
-    status::MachineRecords,
+    editor::{CreatedBalancer, DeleteBalancer, DeleteCertificate, DeleteListener},
+    metadata::records::NodeRecord,
+    status::NodeRecords,
 };
 
-/// A machine that has not told by then may still serve the listener, which therefore stays.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
+/// How long to wait for node reports. After this the listener is kept, because a silent node may still serve
+/// it.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Api {
-    /// Deletes a load balancer that was created at `version`, with all that came with it, if no machine can have one of its listeners.
-    pub(super) async fn try_balancer(
+    /// Deletes a load balancer created at `version`, and everything created with it, if no node can bind one
+    /// of its listeners.
+    pub(super) async fn verify_or_roll_back_balancer(
         &self,
         caller: &Caller,
-        Place { project, id }: &Place,
-        founded: &Founded,
+        ResourceRef { project, id }: &ResourceRef,
+        created: &CreatedBalancer,
         version: Version,
     ) -> Result<(), Status> {
-        let Some(why) = self.obstacle(&founded.listeners, version).await else { return Ok(()) };
-        let undone = async {
+        let Some(reason) = self.bind_failure(&created.listeners, version).await else { return Ok(()) };
+        let rollback = async {
             let change = DeleteBalancer { id: *id, expected: Version::ABSENT, cascades: true };
             self.delete_all(project, caller, &change).await?;
-            for &id in &founded.certificates {
+            for &id in &created.certificates {
                 let change = DeleteCertificate { id, expected: Version::ABSENT };
                 self.editor.edit(project, &caller.author(), &change).await?;
             }
             Ok(())
         };
-        Err(refusal(why, undone.await))
+        Err(rollback_error(reason, rollback.await))
     }
 
-    /// Deletes a listener that was created at `version`, if no machine can have it.
-    pub(super) async fn try_listener(
+    /// Deletes a listener created at `version` if no node can bind it.
+    pub(super) async fn verify_or_roll_back_listener(
         &self,
         caller: &Caller,
-        Place { project, id }: &Place,
+        ResourceRef { project, id }: &ResourceRef,
         version: Version,
     ) -> Result<(), Status> {
-        let Some(why) = self.obstacle(&[*id], version).await else { return Ok(()) };
+        let Some(reason) = self.bind_failure(&[*id], version).await else { return Ok(()) };
         let change = DeleteListener { id: *id, expected: Version::ABSENT };
-        let undone = self.editor.edit(project, &caller.author(), &change).await;
-        Err(refusal(why, undone.map(drop).map_err(Status::from)))
+        let rollback = self.editor.edit(project, &caller.author(), &change).await;
+        Err(rollback_error(reason, rollback.map(drop).map_err(Status::from)))
     }
 
-    /// Why no machine can have one of these listeners. While the machines are not known, nothing speaks against any.
-    async fn obstacle(&self, listeners: &[Uuid], version: Version) -> Option<String> {
-        let is_settled = |machines: &MachineRecords| {
-            listeners.iter().all(|&listener| verdict(machines, listener, version) != Verdict::Open)
+    /// Returns the reason if one of `listeners` cannot be bound on any node. Returns `None` if the node
+    /// records are unavailable.
+    async fn bind_failure(&self, listeners: &[Uuid], version: Version) -> Option<String> {
+        let is_settled = |nodes: &NodeRecords| {
+            listeners.iter().all(|&listener| bind_outcome(nodes, listener, version) != BindOutcome::Pending)
         };
-        let machines = self.machines.until(TOLD_WITHIN, is_settled).await.ok()?;
-        listeners.iter().find_map(|&listener| match verdict(&machines, listener, version) {
-            Verdict::Barred(why) => Some(why),
-            Verdict::Open | Verdict::Stays => None,
+        let nodes = self.nodes.until(REPORT_TIMEOUT, is_settled).await.ok()?;
+        listeners.iter().find_map(|&listener| match bind_outcome(&nodes, listener, version) {
+            BindOutcome::Unbindable(reason) => Some(reason),
+            BindOutcome::Pending | BindOutcome::Keep => None,
         })
     }
 }
 
-fn refusal(why: String, undone: Result<(), Status>) -> Status {
-    match undone {
-        Ok(()) => Status::failed_precondition(why),
-        Err(failure) => Status::unknown(format!("{why}; the rollback failed: {}", failure.message())),
+fn rollback_error(reason: String, rollback: Result<(), Status>) -> Status {
+    match rollback {
+        Ok(()) => Status::failed_precondition(reason),
+        Err(failure) => Status::unknown(format!("{reason}; the rollback failed: {}", failure.message())),
     }
 }
 
-/// What the machines have told of a new listener so far.
+/// The outcome for a new listener, according to the node reports so far.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    /// Some have not tried it yet, and none of the others can have it.
-    Open,
-    Stays,
-    /// With what each machine says.
-    Barred(String),
+enum BindOutcome {
+    /// Some nodes have not tried to bind it yet, and all others have failed.
+    Pending,
+    Keep,
+    /// No node can bind it. Holds each node's error message.
+    Unbindable(String),
 }
 
-fn verdict(machines: &MachineRecords, listener: Uuid, version: Version) -> Verdict {
-    let bar = |(name, machine): (&String, &MachineRecord)| {
-        let mut bars = machine.listeners.iter().filter(|remark| remark.is_barred);
-        bars.find(|remark| remark.ids.contains(&listener))
+fn bind_outcome(nodes: &NodeRecords, listener: Uuid, version: Version) -> BindOutcome {
+    let bind_error = |(name, node): (&String, &NodeRecord)| {
+        let mut errors = node.listeners.iter().filter(|remark| remark.is_barred);
+        errors
+            .find(|remark| remark.ids.contains(&listener))
             .map(|remark| format!("{} ({name})", remark.message))
     };
-    let tried = machines.iter().filter(|(_, machine)| machine.version >= version);
-    match tried.map(bar).collect::<Option<Vec<_>>>() {
-        Some(bars) if bars.len() < machines.len() => Verdict::Open,
-        Some(bars) if !bars.is_empty() => Verdict::Barred(bars.join("; ")),
-        _ => Verdict::Stays,
+    let up_to_date = nodes.iter().filter(|(_, node)| node.version >= version);
+    match up_to_date.map(bind_error).collect::<Option<Vec<_>>>() {
+        Some(errors) if errors.len() < nodes.len() => BindOutcome::Pending,
+        Some(errors) if !errors.is_empty() => BindOutcome::Unbindable(errors.join("; ")),
+        _ => BindOutcome::Keep,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::records::Remark;
+    use crate::metadata::records::StatusMessage;
 
     const LISTENER: Uuid = Uuid::from_u128(1);
 
-    fn machine(version: u64, remark: Option<(bool, &str)>) -> MachineRecord {
-        let remark = remark.map(|(is_barred, message)| Remark {
+    fn node_record(version: u64, remark: Option<(bool, &str)>) -> NodeRecord {
+        let remark = remark.map(|(is_barred, message)| StatusMessage {
             is_barred,
             message: message.to_owned(),
             ids: [LISTENER].into(),
-            ..Remark::default()
+            ..StatusMessage::default()
         });
         let listeners = remark.into_iter().collect();
-        MachineRecord { version: Version(version), listeners, ..MachineRecord::default() }
+        NodeRecord { version: Version(version), listeners, ..NodeRecord::default() }
     }
 
-    fn of(machines: &[&MachineRecord]) -> Verdict {
-        let named = ["a", "b"].into_iter().zip(machines);
-        let named = named.map(|(name, &machine)| (name.to_owned(), machine.clone()));
-        verdict(&named.collect(), LISTENER, Version(7))
+    fn outcome(nodes: &[&NodeRecord]) -> BindOutcome {
+        let by_name = ["a", "b"].into_iter().zip(nodes);
+        let by_name = by_name.map(|(name, &node)| (name.to_owned(), node.clone()));
+        bind_outcome(&by_name.collect(), LISTENER, Version(7))
     }
 
     #[test]
-    fn listener_is_taken_back_only_when_every_machine_has_tried_and_cannot_have_it() {
-        let (serves, behind) = (machine(7, None), machine(6, None));
-        let (taken, foreign) = (machine(7, Some((true, "taken"))), machine(8, Some((true, "foreign"))));
-        assert_eq!(of(&[&taken, &foreign]), Verdict::Barred("taken (a); foreign (b)".to_owned()));
-        assert_eq!(of(&[&taken, &behind]), Verdict::Open);
-        assert_eq!(of(&[&taken, &serves]), Verdict::Stays);
-        assert_eq!(of(&[&behind, &serves]), Verdict::Stays, "a dead machine delays nobody");
-        assert_eq!(of(&[&machine(7, Some((false, "too many open files")))]), Verdict::Stays);
-        assert_eq!(of(&[]), Verdict::Stays);
+    fn rolls_back_only_if_every_node_fails_to_bind() {
+        let serving = node_record(7, None);
+        let lagging = node_record(6, None);
+        let port_taken = node_record(7, Some((true, "taken")));
+        let foreign_address = node_record(8, Some((true, "foreign")));
+        assert_eq!(
+            outcome(&[&port_taken, &foreign_address]),
+            BindOutcome::Unbindable("taken (a); foreign (b)".to_owned())
+        );
+        assert_eq!(outcome(&[&port_taken, &lagging]), BindOutcome::Pending);
+        assert_eq!(outcome(&[&port_taken, &serving]), BindOutcome::Keep);
+        assert_eq!(
+            outcome(&[&lagging, &serving]),
+            BindOutcome::Keep,
+            "a dead node does not delay the response"
+        );
+        assert_eq!(outcome(&[&node_record(7, Some((false, "too many open files")))]), BindOutcome::Keep);
+        assert_eq!(outcome(&[]), BindOutcome::Keep);
     }
 }

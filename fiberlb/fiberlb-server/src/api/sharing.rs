@@ -49,7 +49,7 @@ impl Sharing for Api {
                 name: name.to_owned(),
                 project_id: project.clone(),
                 project_name: self.projects.name(project),
-                resource_kind: name_use.kind.word().to_owned(),
+                resource_kind: name_use.kind.display_name().to_owned(),
                 resource_id: name_use.id.to_string(),
                 conflict: names
                     .conflict(project, name)

@@ -1,4 +1,4 @@
-//! Who gets what answer from a whole process, and what changes do to each other.
+//! Tests of the gRPC API against a complete process: authorization, and how changes interact.
 
 mod addresses;
 mod certificates;
@@ -33,10 +33,11 @@ use crate::{Config, FiberLb};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A viewer and an editor of the first project, and an editor of another one.
+/// A viewer and an editor of the default project, and an editor of another project.
 static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     let member = |name: &str, project: &str, role| {
-        let (name, project) = (name.to_owned(), project.to_owned());
+        let name = name.to_owned();
+        let project = project.to_owned();
         (Token::generate(), Principal::Member { name, project, role })
     };
     [
@@ -46,14 +47,14 @@ static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     ]
 });
 
-/// FiberLB that knows these members, without a database that has them.
+/// FiberLB that authenticates `MEMBERS` without a project database.
 #[derive(Debug)]
 struct WithMembers;
 
 impl TokenSource for WithMembers {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let known = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(known.map(|(_, principal)| principal.clone()))
+        let member = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
+        Ok(member.map(|(_, principal)| principal.clone()))
     }
 }
 
@@ -66,18 +67,19 @@ impl Service for WithMembers {
     }
 }
 
-/// A running process that serves the API alone, and an operator's token.
+/// A running process that serves only the API, and an operator's token.
 struct Node {
     process: Process,
     channel: Channel,
     admin: Token,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let (folder, admin) = (TempDir::new().unwrap(), Token::generate());
-        let path = |name: &str| folder.path().join(name);
+        let dir = TempDir::new().unwrap();
+        let admin = Token::generate();
+        let path = |name: &str| dir.path().join(name);
         fs::write(path("sealing.toml"), add_sealing_key("", "tests").unwrap()).unwrap();
         fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
         let config = Config {
@@ -92,29 +94,29 @@ impl Node {
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
         timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _folder: folder }
+        Self { process, channel, admin, _dir: dir }
     }
 
     async fn stop(self) {
         let Self { process, channel, .. } = self;
-        // The process waits for whoever is connected.
+        // Shutdown waits for open connections.
         drop(channel);
         process.stop().await.unwrap();
     }
 
-    /// What a call is answered with that names a project and nothing else.
-    async fn code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
+    /// Calls the RPC at `path` with only the project set, and returns the status code.
+    async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
         // The project is the first field of all requests that have one.
         let message = GetLoadBalancerRequest { project: project.to_owned(), ..Default::default() };
         let request = match token {
-            Some(token) => by(token, message),
+            Some(token) => with_token(token, message),
             None => Request::new(message),
         };
         let codec = tonic_prost::ProstCodec::<GetLoadBalancerRequest, ()>::default();
-        let answered = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        answered.err().map_or(Code::Ok, |status| status.code())
+        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
+        result.err().map_or(Code::Ok, |status| status.code())
     }
 
     fn balancers(&self) -> LoadBalancersClient<Channel> {
@@ -144,18 +146,19 @@ impl Node {
     /// Creates a load balancer in the caller's project.
     async fn create(&self, token: &Token, spec: LoadBalancerSpec) -> Result<v1::LoadBalancer, Status> {
         let request = v1::CreateLoadBalancerRequest { spec: Some(spec), ..Default::default() };
-        Ok(self.balancers().create_load_balancer(by(token, request)).await?.into_inner())
+        Ok(self.balancers().create_load_balancer(with_token(token, request)).await?.into_inner())
     }
 
-    /// What the first project has: load balancers, listeners, pools and members.
-    async fn held(&self) -> [u64; 4] {
-        let project = self.projects().get_project(by(&self.admin, v1::GetProjectRequest::default())).await;
+    /// Returns the default project's counts of load balancers, listeners, pools and members.
+    async fn usage(&self) -> [u64; 4] {
+        let project =
+            self.projects().get_project(with_token(&self.admin, v1::GetProjectRequest::default())).await;
         let project = project.unwrap().into_inner();
         [project.load_balancers, project.listeners, project.pools, project.members]
     }
 }
 
-fn by<T>(token: &Token, message: T) -> Request<T> {
+fn with_token<T>(token: &Token, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
@@ -166,10 +169,10 @@ fn named(name: &str) -> Option<String> {
     Some(name.to_owned())
 }
 
-/// A load balancer that listens at a port and sends requests to so many members.
-fn web(name: &str, port: u32, members: u8) -> LoadBalancerSpec {
-    let member = |last: u8| MemberSpec {
-        address: Some(format!("10.0.0.{last}")),
+/// Returns the spec of a load balancer with one listener and a pool of `members` members.
+fn balancer_spec(name: &str, port: u32, members: u8) -> LoadBalancerSpec {
+    let member = |last_octet: u8| MemberSpec {
+        address: Some(format!("10.0.0.{last_octet}")),
         protocol_port: Some(8080),
         ..MemberSpec::default()
     };
@@ -181,20 +184,20 @@ fn web(name: &str, port: u32, members: u8) -> LoadBalancerSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
+async fn rpcs_reject_unknown_tokens_and_writes_by_viewers() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
     assert_eq!(rpcs.len(), 48, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let stranger = Token::generate();
-        assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
+        assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
+        let unknown_token = Token::generate();
+        assert_eq!(node.status_code(&path, Some(&unknown_token), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListLoadBalancers" | "ListListeners" | "ListPools" | "ListCertificates" | "ListAddressPools"
             | "GetProject" | "GetBudgets" | "ListHostNames" | "AwaitVersion" => Code::Ok,
-            // They name nothing.
+            // These need a resource name, which the request omits.
             "GetLoadBalancer"
             | "GetLoadBalancerStatus"
             | "GetLoadBalancerStats"
@@ -209,16 +212,16 @@ async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
             | "ListMembers" => Code::InvalidArgument,
             _ => Code::PermissionDenied,
         };
-        assert_eq!(node.code(&path, Some(viewer), "").await, expected, "{path}");
+        assert_eq!(node.status_code(&path, Some(viewer), "").await, expected, "{path}");
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_belongs_to_another_project_is_not_there() {
+async fn resources_of_other_projects_are_hidden() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
-    let web = node.create(editor, web("web", 80, 1)).await.unwrap();
+    let web = node.create(editor, balancer_spec("web", 80, 1)).await.unwrap();
     for rpc in rpc_paths(FILE_DESCRIPTOR_SET).unwrap() {
         let path = rpc.path();
         let expected = match rpc.method.as_str() {
@@ -226,31 +229,33 @@ async fn what_belongs_to_another_project_is_not_there() {
             | "UpdateAddressPool" | "DeleteAddressPool" | "GetNodeTraffic" | "SetBudgets" => {
                 Code::PermissionDenied
             }
-            // They know no projects.
+            // These are not scoped to a project.
             "AwaitVersion" | "ListAddressPools" => continue,
             _ => Code::NotFound,
         };
-        assert_eq!(node.code(&path, Some(other), "default").await, expected, "{path}");
+        assert_eq!(node.status_code(&path, Some(other), "default").await, expected, "{path}");
     }
     let get = |token, project: &str| {
         let request = GetLoadBalancerRequest { project: project.to_owned(), load_balancer: web.id.clone() };
-        by(token, request)
+        with_token(token, request)
     };
     assert_eq!(node.balancers().get_load_balancer(get(other, "")).await.unwrap_err().code(), Code::NotFound);
     for token in [viewer, editor, &node.admin] {
-        let found = node.balancers().get_load_balancer(get(token, "")).await.unwrap().into_inner();
-        assert_eq!((found.project_id.as_str(), found.updated_by.as_str()), ("default", "eve"));
+        let balancer = node.balancers().get_load_balancer(get(token, "")).await.unwrap().into_inner();
+        assert_eq!(balancer.project_id, "default");
+        assert_eq!(balancer.updated_by, "eve");
     }
-    let list = |token| by(token, v1::ListLoadBalancersRequest::default());
-    let listed = node.balancers().list_load_balancers(list(other)).await.unwrap().into_inner();
-    assert!(listed.load_balancers.is_empty());
-    // A load balancer of its own has the same name, and operators find it without its project.
-    let own =
+    let list = |token| with_token(token, v1::ListLoadBalancersRequest::default());
+    let response = node.balancers().list_load_balancers(list(other)).await.unwrap().into_inner();
+    assert!(response.load_balancers.is_empty());
+    // The other project can use the same name, and operators find its load balancer by id alone.
+    let same_name =
         node.create(other, LoadBalancerSpec { name: named("web"), ..Default::default() }).await.unwrap();
-    let request = GetLoadBalancerRequest { project: String::new(), load_balancer: own.id };
-    let found = node.balancers().get_load_balancer(by(&node.admin, request)).await.unwrap().into_inner();
-    assert_eq!(found.project_id, "other");
-    let listed = node.balancers().list_load_balancers(list(&node.admin)).await.unwrap().into_inner();
-    assert_eq!(listed.load_balancers.len(), 2);
+    let request = GetLoadBalancerRequest { project: String::new(), load_balancer: same_name.id };
+    let balancer =
+        node.balancers().get_load_balancer(with_token(&node.admin, request)).await.unwrap().into_inner();
+    assert_eq!(balancer.project_id, "other");
+    let response = node.balancers().list_load_balancers(list(&node.admin)).await.unwrap().into_inner();
+    assert_eq!(response.load_balancers.len(), 2);
     node.stop().await;
 }

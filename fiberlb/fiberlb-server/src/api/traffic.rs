@@ -1,4 +1,5 @@
-//! The `Traffic` service: queries all live nodes and merges their responses. A node that does not respond yields a warning.
+//! The `Traffic` service: queries all live nodes and merges their responses. A node that does not respond
+//! yields a warning.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,7 +14,7 @@ use photon_runtime::{Action, Context, Resource};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place};
+use super::{Api, Caller, ResourceRef};
 use crate::{
     editor::EditError,
     metadata::{
@@ -39,26 +40,27 @@ pub(crate) struct TrafficApi {
 impl TrafficApi {
     /// The concatenated responses of all nodes.
     async fn collect(&self, request: &GetNodeTrafficRequest) -> Result<GetNodeTrafficResponse, Status> {
-        let nodes = self.api.machines.living().await.map_err(EditError::from)?;
+        let nodes = self.api.nodes.living().await.map_err(EditError::from)?;
         let queries: Vec<_> = nodes
             .iter()
             .map(|(name, node)| timeout(NODE_TIMEOUT, self.query(name, &node.api_url, request.clone())))
             .collect();
-        let mut all = GetNodeTrafficResponse::default();
+        let mut merged = GetNodeTrafficResponse::default();
         for (name, outcome) in nodes.keys().zip(join_all(queries).await) {
             match outcome.unwrap_or_else(|_elapsed| Err(Status::deadline_exceeded("timed out"))) {
                 Ok(response) => {
-                    all.entries.extend(response.entries);
-                    all.members.extend(response.members);
-                    all.warnings
+                    merged.entries.extend(response.entries);
+                    merged.members.extend(response.members);
+                    merged
+                        .warnings
                         .extend(response.warnings.iter().map(|warning| format!("node {name}: {warning}")));
                 }
                 Err(status) => {
-                    all.warnings.push(format!("could not query node {name}: {}", status.message()))
+                    merged.warnings.push(format!("could not query node {name}: {}", status.message()))
                 }
             }
         }
-        Ok(all)
+        Ok(merged)
     }
 
     async fn query(
@@ -101,7 +103,8 @@ impl Traffic for TrafficApi {
                 );
             }
         };
-        let Place { project, id } = self.api.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
+        let ResourceRef { project, id } =
+            self.api.find(&caller, &project, Kind::Balancer, &load_balancer).await?;
         self.api.editor.object::<BalancerRecord>(Kind::Balancer, &project, id).await?;
         let mut listeners = self
             .api
@@ -130,16 +133,16 @@ impl Traffic for TrafficApi {
     ) -> Result<Response<GetMemberStatsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetMemberStatsRequest { project, pool } = request.into_inner();
-        let Place { project, id } = self.api.find(&caller, &project, Kind::Pool, &pool).await?;
+        let ResourceRef { project, id } = self.api.find(&caller, &project, Kind::Pool, &pool).await?;
         self.api.editor.object::<PoolRecord>(Kind::Pool, &project, id).await?;
-        let all =
+        let merged =
             self.collect(&GetNodeTrafficRequest { pool_id: id.to_string(), ..Default::default() }).await?;
         let mut by_member = BTreeMap::<_, Vec<_>>::new();
-        for member in &all.members {
+        for member in &merged.members {
             by_member.entry((&member.address, &member.member_id)).or_default().push(member);
         }
         let members = by_member.values().map(|nodes| total(nodes)).collect();
-        Ok(Response::new(GetMemberStatsResponse { members, warnings: all.warnings }))
+        Ok(Response::new(GetMemberStatsResponse { members, warnings: merged.warnings }))
     }
 
     async fn get_node_traffic(

@@ -1,4 +1,4 @@
-//! Records as answers have them.
+//! Converts stored records to the protobuf messages used in responses.
 
 mod tls;
 
@@ -9,9 +9,9 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
-    editor::{Seat, Stored},
+    editor::{MemberSlot, Stored},
     metadata::{
-        handling::{HeaderRuleRecord, Passed, PersistenceRecord, RewriteRecord},
+        handling::{HeaderRuleRecord, PassthroughHeaders, PersistenceRecord, RewriteRecord},
         keys::Kind,
         notes::Notes,
         records::{
@@ -38,8 +38,8 @@ pub(super) fn balancer(stored: Stored<BalancerRecord>, project_name: String) -> 
         vip_subnet_id: record.vip.map(|vip| vip.subnet.to_string()).unwrap_or_default(),
         dns_name: record.dns_name,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
     }
@@ -54,7 +54,8 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         ListenerProtocol::Udp => v1::ListenerProtocol::Udp,
         ListenerProtocol::Prometheus => v1::ListenerProtocol::Prometheus,
     };
-    let (shown, handling) = (record.certificates.as_ref(), &record.handling);
+    let certificates = record.certificates.as_ref();
+    let handling = &record.handling;
     v1::Listener {
         id: id.to_string(),
         project_id: project,
@@ -64,13 +65,15 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         admin_state_up: record.is_enabled,
         protocol: protocol.into(),
         protocol_port: record.port.into(),
-        default_certificate_id: shown.map(|shown| shown.default.to_string()).unwrap_or_default(),
-        sni_certificate_ids: shown
+        default_certificate_id: certificates
+            .map(|certificates| certificates.default.to_string())
+            .unwrap_or_default(),
+        sni_certificate_ids: certificates
             .into_iter()
-            .flat_map(|shown| &shown.by_host)
+            .flat_map(|certificates| &certificates.by_host)
             .map(Uuid::to_string)
             .collect(),
-        insert_headers: Some(inserted(handling.passed)),
+        insert_headers: Some(insert_headers(handling.passed)),
         allowed_cidrs: handling.allowed_cidrs.iter().map(ToString::to_string).collect(),
         access_log: handling.access_log,
         abort_on_close: handling.abort_on_close,
@@ -80,7 +83,7 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         rewrite: rewrite(&handling.rewrite),
         client_request_limit: handling.client_requests_max,
         client_connection_limit: handling.client_connections_max,
-        tls: shown.map(|shown| tls::of_clients(shown.tls.clone())),
+        tls: certificates.map(|certificates| tls::listener_tls(certificates.tls.clone())),
         proxy_protocol_from: record.proxies.iter().map(ToString::to_string).collect(),
         kernel_path: kernel_path(record.kernel_path).into(),
         default_pool_id: record.pool.map(|pool| pool.to_string()).unwrap_or_default(),
@@ -89,8 +92,8 @@ pub(super) fn listener(stored: Stored<ListenerRecord>) -> v1::Listener {
         timeout_member_connect_ms: record.member_connect_timeout_ms,
         timeout_member_data_ms: record.member_data_timeout_ms,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
     }
@@ -114,11 +117,11 @@ fn kernel_path(path: Option<KernelPath>) -> v1::KernelPath {
     }
 }
 
-fn inserted(passed: Passed) -> v1::InsertHeaders {
+fn insert_headers(passthrough: PassthroughHeaders) -> v1::InsertHeaders {
     v1::InsertHeaders {
-        x_forwarded_for: Some(!passed.x_forwarded_for),
-        x_forwarded_port: Some(!passed.x_forwarded_port),
-        x_forwarded_proto: Some(!passed.x_forwarded_proto),
+        x_forwarded_for: Some(!passthrough.x_forwarded_for),
+        x_forwarded_port: Some(!passthrough.x_forwarded_port),
+        x_forwarded_proto: Some(!passthrough.x_forwarded_proto),
     }
 }
 
@@ -166,10 +169,10 @@ pub(super) fn pool(stored: Stored<PoolRecord>) -> v1::Pool {
         health_monitor: record.monitor.map(monitor),
         session_persistence: record.persistence.map(persistence),
         proxy_protocol: proxy_protocol.into(),
-        tls: Some(tls::of_members(record.tls)),
+        tls: Some(tls::pool_tls(record.tls)),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
     }
@@ -199,9 +202,9 @@ fn monitor(record: MonitorRecord) -> v1::HealthMonitor {
         timeout_ms: record.timeout_ms,
         max_retries: record.rise,
         max_retries_down: record.fall,
-        notes: notes(record.about.notes),
-        admin_state_up: record.about.is_enabled,
-        id: record.about.id.to_string(),
+        notes: notes(record.common.notes),
+        admin_state_up: record.common.is_enabled,
+        id: record.common.id.to_string(),
         ..v1::HealthMonitor::default()
     };
     match record.check {
@@ -217,8 +220,8 @@ fn monitor(record: MonitorRecord) -> v1::HealthMonitor {
     }
 }
 
-pub(super) fn member(project: &str, seat: &Seat, version: Version, record: MemberRecord) -> v1::Member {
-    let Seat { pool, address } = seat;
+pub(super) fn member(project: &str, slot: &MemberSlot, version: Version, record: MemberRecord) -> v1::Member {
+    let MemberSlot { pool, address } = slot;
     v1::Member {
         id: record.id.to_string(),
         project_id: project.to_owned(),
@@ -237,8 +240,8 @@ pub(super) fn member(project: &str, seat: &Seat, version: Version, record: Membe
         monitor_port: record.monitor_port.unwrap_or_default().into(),
         tls_server_name: record.tls_server_name.unwrap_or_default(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(record.notes),
     }
@@ -248,35 +251,35 @@ pub(super) fn notes(notes: Notes) -> Option<v1::Notes> {
     let Notes { tags, others } = &notes;
     let tags = v1::Tags { tags: tags.iter().cloned().collect() };
     let note = |(name, value): (&String, &String)| v1::Note { name: name.clone(), value: value.clone() };
-    let shown = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };
-    (!notes.is_empty()).then_some(shown)
+    let proto = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };
+    (!notes.is_empty()).then_some(proto)
 }
 
-/// A member as the list of its pool has it.
-pub(super) fn seated(
+/// Converts an entry of a pool's member list.
+pub(super) fn member_from_entry(
     project: &str,
     pool: Uuid,
     (address, version, record): (SocketAddr, Version, MemberRecord),
 ) -> v1::Member {
-    member(project, &Seat { pool, address }, version, record)
+    member(project, &MemberSlot { pool, address }, version, record)
 }
 
-pub(super) fn findings(found: Vec<Finding>) -> Vec<v1::Finding> {
+pub(super) fn findings(findings: Vec<Finding>) -> Vec<v1::Finding> {
     let finding =
-        |Finding { gets_traffic, message, machines }| v1::Finding { gets_traffic, message, machines };
-    found.into_iter().map(finding).collect()
+        |Finding { gets_traffic, message, nodes }| v1::Finding { gets_traffic, message, machines: nodes };
+    findings.into_iter().map(finding).collect()
 }
 
-pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Project {
-    let (load_balancers, load_balancers_max) = held.of(Kind::Balancer);
-    let (listeners, listeners_max) = held.of(Kind::Listener);
-    let (pools, pools_max) = held.of(Kind::Pool);
-    let (members, members_max) = held.of(Kind::Member);
-    let (certificates, certificates_max) = held.of(Kind::Certificate);
+pub(super) fn project(id: String, name: String, usage: &QuotaUsage) -> v1::Project {
+    let (load_balancers, load_balancers_max) = usage.usage_and_limit(Kind::Balancer);
+    let (listeners, listeners_max) = usage.usage_and_limit(Kind::Listener);
+    let (pools, pools_max) = usage.usage_and_limit(Kind::Pool);
+    let (members, members_max) = usage.usage_and_limit(Kind::Member);
+    let (certificates, certificates_max) = usage.usage_and_limit(Kind::Certificate);
     v1::Project {
         id,
         name,
-        is_closed: held.is_closed(),
+        is_closed: usage.is_closed(),
         load_balancers,
         load_balancers_max,
         listeners,
@@ -291,6 +294,6 @@ pub(super) fn project(id: String, name: String, held: &QuotaUsage) -> v1::Projec
     }
 }
 
-pub(super) fn signed(unix_ms: u64) -> i64 {
+pub(super) fn saturating_i64(unix_ms: u64) -> i64 {
     i64::try_from(unix_ms).unwrap_or(i64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Certificates for tests, made when they are needed.
+//! Generates certificates for tests.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,21 @@ use crate::metadata::records::{CertificateRecord, Stamp};
 /// A CA, and its certificate in PEM.
 pub(crate) type Ca = CertifiedIssuer<'static, KeyPair>;
 
-/// A vault with a key of its own.
+/// Returns a vault with a new sealing key.
 pub(crate) fn vault() -> Vault {
     Vault(Some(add_sealing_key("", "tests").unwrap().parse().unwrap()))
 }
 
-/// A certificate for these hosts that nobody else has signed, and its key, in PEM.
-pub(crate) fn web(names: &[&str]) -> (String, String) {
+/// Returns a self-signed certificate for `names` and its key, in PEM.
+pub(crate) fn self_signed(names: &[&str]) -> (String, String) {
     let key = KeyPair::generate().unwrap();
     let certificate = params(names).self_signed(&key).unwrap();
     (certificate.pem(), key.serialize_pem())
 }
 
-/// A certificate for this host as it is stored.
+/// Returns the stored record of a self-signed certificate for `host`.
 pub(crate) fn record(vault: &Vault, id: Uuid, host: &str) -> CertificateRecord {
-    let (certificate, key) = web(&[host]);
+    let (certificate, key) = self_signed(&[host]);
     let files = Files { certificate: Some(certificate.as_bytes()), private_key: Some(key.as_bytes()) };
     let pair = Pair::new(files, None, 1_800_000_000).unwrap();
     CertificateRecord {
@@ -44,15 +44,16 @@ pub(crate) fn record(vault: &Vault, id: Uuid, host: &str) -> CertificateRecord {
     }
 }
 
-/// What a certificate for these hosts says. It is valid for as long as anybody runs these tests.
+/// Returns certificate parameters for `names`, valid from 2020 to 2120.
 pub(crate) fn params(names: &[&str]) -> CertificateParams {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut params = CertificateParams::new(names).unwrap();
-    (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2120, 1, 1));
+    params.not_before = date_time_ymd(2020, 1, 1);
+    params.not_after = date_time_ymd(2120, 1, 1);
     params
 }
 
-/// A CA of this name; without an issuer it is a root.
+/// Creates a CA: an intermediate if `issuer` is given, otherwise a root.
 pub(crate) fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
     let mut params = params(&[]);
     params.distinguished_name.push(DnType::CommonName, name);
@@ -65,7 +66,7 @@ pub(crate) fn ca(name: &str, issuer: Option<&Ca>) -> Ca {
     }
 }
 
-/// A certificate that a CA has signed for somebody of this name, and its key, in PEM.
+/// Returns a certificate for `name` signed by `issuer`, and its key, in PEM.
 pub(crate) fn signed(issuer: &Ca, name: &str, serial: u64) -> (String, String) {
     let key = KeyPair::generate().unwrap();
     let mut params = params(&[name]);
@@ -75,8 +76,8 @@ pub(crate) fn signed(issuer: &Ca, name: &str, serial: u64) -> (String, String) {
     (params.signed_by(&key, issuer).unwrap().pem(), key.serialize_pem())
 }
 
-/// What others are verified by, as it is stored.
-pub(crate) fn trusted(chain: String, crl: String) -> CertificateRecord {
+/// Returns a record with only the CA certificates and CRLs used to verify peers.
+pub(crate) fn trust_record(chain: String, crl: String) -> CertificateRecord {
     CertificateRecord {
         name: String::new(),
         description: String::new(),
@@ -89,7 +90,7 @@ pub(crate) fn trusted(chain: String, crl: String) -> CertificateRecord {
     }
 }
 
-/// What a CA has revoked, by serial numbers, in PEM.
+/// Returns a PEM CRL that revokes the given serial numbers.
 pub(crate) fn crl(issuer: &Ca, revoked: &[u64]) -> String {
     let revoked = revoked.iter().map(|&serial| RevokedCertParams {
         serial_number: SerialNumber::from(serial),

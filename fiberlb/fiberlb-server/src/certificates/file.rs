@@ -1,7 +1,8 @@
-//! Certificates and private keys in files as people have them: PEM with anything around it, or DER.
+//! Extracts certificates and private keys from uploaded files: PEM with any surrounding text, or DER.
 //!
-//! Files come from web forms, mail and other systems. So the encoding of the text, its line ends and its indentation do not matter, and
-//! what is not asked for is passed over. It is only told about if nothing else is there.
+//! Files come from web forms, mail and other systems, so the parser tolerates different text encodings, line
+//! endings and indentation. Unrelated content is skipped, and reported only if no certificate or key is
+//! found.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,32 +18,32 @@ use crate::spec::Invalid;
 const BEGIN: &[u8] = b"-----BEGIN ";
 const END: &[u8] = b"-----END ";
 const DASHES: &[u8] = b"-----";
-/// With it begin texts of UTF-16, which some editors write.
-const UTF_16: [&[u8]; 2] = [&[0xff, 0xfe], &[0xfe, 0xff]];
+/// The byte order marks of UTF-16, which some editors write.
+const UTF_16_BOMS: [&[u8]; 2] = [&[0xff, 0xfe], &[0xfe, 0xff]];
 const FILE_BYTES_MAX: usize = 256 << 10;
 
-/// What is in one or more files.
+/// The certificates and keys found in one or more files.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct FileContents {
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) keys: Vec<Key>,
-    pub(super) strange: Option<Strange>,
+    pub(super) unsupported: Option<UnsupportedContent>,
 }
 
-/// What some take for a certificate or a key.
+/// Content that users commonly mistake for a usable certificate or key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Strange {
+pub(super) enum UnsupportedContent {
     Encrypted,
     Pkcs12,
     Pkcs7,
-    Request,
+    SigningRequest,
     OpenSsh,
     PublicKey,
 }
 
-impl Strange {
-    /// Says what it is, and what to do with it.
-    pub(super) fn refuse(self, field: &str) -> Invalid {
+impl UnsupportedContent {
+    /// Returns an error that names the content and explains what to upload instead.
+    pub(super) fn to_error(self, field: &str) -> Invalid {
         let (found, accepted) = match self {
             Self::Encrypted => (
                 "a key with a passphrase",
@@ -55,7 +56,7 @@ impl Strange {
             Self::Pkcs7 => {
                 ("a PKCS#7 file", "PEM; convert it with: openssl pkcs7 -print_certs -in FILE -out cert.pem")
             }
-            Self::Request => ("a certificate signing request", "the certificate issued by the CA"),
+            Self::SigningRequest => ("a certificate signing request", "the certificate issued by the CA"),
             Self::OpenSsh => ("an OpenSSH key", "the private key of the certificate, in PEM"),
             Self::PublicKey => ("a public key", "the private key of the certificate, in PEM"),
         };
@@ -63,27 +64,28 @@ impl Strange {
     }
 }
 
-impl Found {
-    /// Adds what is in a file that was given for `field`.
+impl FileContents {
+    /// Parses `file` and adds its contents. `field` names the request field in errors.
     pub(super) fn add(&mut self, field: &str, file: &[u8]) -> Result<(), Invalid> {
         if file.len() > FILE_BYTES_MAX {
             let found = format!("a file of {} bytes", file.len());
             return Err(Invalid::new(field, found, format!("at most {FILE_BYTES_MAX} bytes")));
         }
-        let mut narrow = Zeroizing::new(Vec::<u8>::new());
+        let mut ascii = Zeroizing::new(Vec::<u8>::new());
         let mut text = file;
-        if UTF_16.iter().any(|mark| file.starts_with(mark)) {
-            // PEM is ASCII, of which UTF-16 has every other byte empty.
-            narrow.reserve_exact(file.len());
-            narrow.extend(file.iter().filter(|byte| **byte != 0));
-            text = &narrow;
+        if UTF_16_BOMS.iter().any(|marker| file.starts_with(marker)) {
+            // PEM is ASCII, so every other byte of its UTF-16 form is zero.
+            ascii.reserve_exact(file.len());
+            ascii.extend(file.iter().filter(|byte| **byte != 0));
+            text = &ascii;
         }
-        if split(text, BEGIN).is_none() {
+        if split_once(text, BEGIN).is_none() {
             self.add_der(text);
         }
-        while let Some((_, begun)) = split(text, BEGIN) {
-            let block = split(begun, DASHES)
-                .and_then(|(label, behind)| split(behind, END).map(|(data, rest)| (label, data, rest)));
+        while let Some((_, block_start)) = split_once(text, BEGIN) {
+            let block = split_once(block_start, DASHES).and_then(|(label, after_label)| {
+                split_once(after_label, END).map(|(data, rest)| (label, data, rest))
+            });
             let Some((label, data, rest)) = block else {
                 return Err(Invalid::new(field, "a truncated file", "the whole file"));
             };
@@ -96,8 +98,8 @@ impl Found {
     fn add_block(&mut self, field: &str, label: &[u8], data: &[u8]) -> Result<(), Invalid> {
         match label {
             b"CERTIFICATE" | b"X509 CERTIFICATE" | b"TRUSTED CERTIFICATE" => {
-                let certificate = decode(data).and_then(|der| {
-                    // OpenSSL appends its trust settings under the last label.
+                let certificate = decode_base64(data).and_then(|der| {
+                    // In a TRUSTED CERTIFICATE block, OpenSSL appends its trust settings.
                     let (rest, _) = parse_x509_certificate(&der).ok()?;
                     (rest.is_empty() || label.starts_with(b"TRUSTED"))
                         .then(|| der[..der.len() - rest.len()].to_vec())
@@ -106,23 +108,25 @@ impl Found {
                     .ok_or_else(|| Invalid::new(field, "a damaged certificate", "a valid PEM certificate"))?;
                 self.certificates.push(CertificateDer::from(certificate));
             }
-            // Keys in OpenSSL's old form say so in a line of their own.
+            // In OpenSSL's traditional format, a `Proc-Type` header marks an encrypted key.
             b"PRIVATE KEY" | b"RSA PRIVATE KEY" | b"EC PRIVATE KEY"
-                if split(data, b"Proc-Type:").is_none() =>
+                if split_once(data, b"Proc-Type:").is_none() =>
             {
-                let key = decode(data).filter(|der| PrivateKeyDer::try_from(&der[..]).is_ok());
+                let key = decode_base64(data).filter(|der| PrivateKeyDer::try_from(&der[..]).is_ok());
                 let key = key
                     .ok_or_else(|| Invalid::new(field, "a damaged private key", "a valid PEM private key"))?;
                 self.keys.push(Key(key));
             }
             b"RSA PRIVATE KEY" | b"EC PRIVATE KEY" | b"ENCRYPTED PRIVATE KEY" => {
-                self.strange = Some(Strange::Encrypted);
+                self.unsupported = Some(UnsupportedContent::Encrypted);
             }
-            b"PKCS7" => self.strange = Some(Strange::Pkcs7),
-            b"CERTIFICATE REQUEST" | b"NEW CERTIFICATE REQUEST" => self.strange = Some(Strange::Request),
-            b"OPENSSH PRIVATE KEY" => self.strange = Some(Strange::OpenSsh),
-            b"PUBLIC KEY" => self.strange = Some(Strange::PublicKey),
-            // Such as the curve of a key, which is in the key as well.
+            b"PKCS7" => self.unsupported = Some(UnsupportedContent::Pkcs7),
+            b"CERTIFICATE REQUEST" | b"NEW CERTIFICATE REQUEST" => {
+                self.unsupported = Some(UnsupportedContent::SigningRequest)
+            }
+            b"OPENSSH PRIVATE KEY" => self.unsupported = Some(UnsupportedContent::OpenSsh),
+            b"PUBLIC KEY" => self.unsupported = Some(UnsupportedContent::PublicKey),
+            // For example EC PARAMETERS, which repeats the curve that the key already names.
             _ => {}
         }
         Ok(())
@@ -140,7 +144,7 @@ impl Found {
 
     fn add_pkcs12(&mut self, der: &[u8]) {
         let Some(Contents { certificates, keys, .. }) = pkcs12::read(der) else {
-            self.strange = Some(Strange::Pkcs12);
+            self.unsupported = Some(UnsupportedContent::Pkcs12);
             return;
         };
         let certificates = certificates.into_iter().filter(|der| is_certificate(der));
@@ -149,15 +153,15 @@ impl Found {
     }
 }
 
-/// What is before the first `mark`, and what is behind it.
-fn split<'a>(text: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = text.windows(mark.len()).position(|part| part == mark)?;
-    Some((&text[..at], &text[at + mark.len()..]))
+/// Splits `text` around the first occurrence of `marker`.
+fn split_once<'a>(text: &'a [u8], marker: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let offset = text.windows(marker.len()).position(|part| part == marker)?;
+    Some((&text[..offset], &text[offset + marker.len()..]))
 }
 
-/// What a text of base64 stands for; `None` if it is none. White space does not matter.
-pub(crate) fn decode(data: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    // Each has its room from the beginning: memory that was outgrown would not be wiped.
+/// Decodes base64, ignoring white space. Returns `None` if it is invalid.
+pub(crate) fn decode_base64(data: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    // Allocate both buffers in full now: memory freed by a reallocation would not be zeroized.
     let mut digits = Zeroizing::new(Vec::<u8>::with_capacity(data.len()));
     digits.extend(data.iter().filter(|byte| !byte.is_ascii_whitespace()));
     let mut der = Zeroizing::new(Vec::<u8>::with_capacity(data.len() + 3));
@@ -169,7 +173,7 @@ fn is_certificate(der: &[u8]) -> bool {
     parse_x509_certificate(der).is_ok_and(|(rest, _)| rest.is_empty())
 }
 
-/// Whether it is a sequence that begins with the number 3 (RFC 7292 §4).
+/// True if `der` is a SEQUENCE that starts with version 3 (RFC 7292 §4).
 fn is_pkcs12(der: &[u8]) -> bool {
     let content = match der {
         [0x30, length, rest @ ..] if *length < 0x80 => Some(rest),
@@ -182,17 +186,17 @@ fn is_pkcs12(der: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::certificates::examples::web;
+    use crate::certificates::examples::self_signed;
 
-    fn found(file: &[u8]) -> Found {
-        let mut found = Found::default();
-        found.add("certificate", file).unwrap();
-        found
+    fn parse(file: &[u8]) -> FileContents {
+        let mut contents = FileContents::default();
+        contents.add("certificate", file).unwrap();
+        contents
     }
 
     #[test]
-    fn encoding_line_ends_and_text_around_do_not_matter() {
-        let (certificate, key) = web(&["a.example"]);
+    fn pem_tolerates_encoding_line_endings_and_surrounding_text() {
+        let (certificate, key) = self_signed(&["a.example"]);
         let plain = format!("{certificate}{key}");
         let utf_16 = |text: &str| {
             [vec![0xff, 0xfe], text.encode_utf16().flat_map(u16::to_le_bytes).collect()].concat()
@@ -204,9 +208,9 @@ mod tests {
             plain.replace('\n', "").into_bytes(),
             utf_16(&plain),
         ] {
-            let found = found(&file);
+            let contents = parse(&file);
             assert_eq!(
-                (found.certificates.len(), found.keys.len()),
+                (contents.certificates.len(), contents.keys.len()),
                 (1, 1),
                 "{}",
                 String::from_utf8_lossy(&file)
@@ -215,52 +219,54 @@ mod tests {
     }
 
     #[test]
-    fn der_is_known_by_what_it_is() {
-        let (certificate, key) = web(&["a.example"]);
-        let both = found(format!("{certificate}{key}").as_bytes());
-        assert_eq!(found(&both.certificates[0]).certificates, both.certificates);
-        assert_eq!(found(&both.keys[0].0).keys.len(), 1);
-        assert_eq!(found(&[0x30, 0x82, 9, 9, 2, 1, 3, 0x30, 0x82]).strange, Some(Strange::Pkcs12));
-        assert!(found(b"\x30").certificates.is_empty());
+    fn der_content_type_is_detected() {
+        let (certificate, key) = self_signed(&["a.example"]);
+        let both = parse(format!("{certificate}{key}").as_bytes());
+        assert_eq!(parse(&both.certificates[0]).certificates, both.certificates);
+        assert_eq!(parse(&both.keys[0].0).keys.len(), 1);
+        assert_eq!(
+            parse(&[0x30, 0x82, 9, 9, 2, 1, 3, 0x30, 0x82]).unsupported,
+            Some(UnsupportedContent::Pkcs12)
+        );
+        assert!(parse(b"\x30").certificates.is_empty());
     }
 
     #[test]
-    fn what_is_neither_is_named() {
-        let old =
+    fn unsupported_and_damaged_content_is_reported() {
+        let traditional =
             "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nAAAA\n-----END RSA PRIVATE KEY-----";
-        assert_eq!(found(old.as_bytes()).strange, Some(Strange::Encrypted));
+        assert_eq!(parse(traditional.as_bytes()).unsupported, Some(UnsupportedContent::Encrypted));
         let request = "-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----";
-        assert_eq!(found(request.as_bytes()).strange, Some(Strange::Request));
-        let (certificate, _) = web(&["a.example"]);
-        let refused =
-            |file: &str| Found::default().add("certificate", file.as_bytes()).unwrap_err().to_string();
-        assert!(refused(&certificate[..200]).contains("a truncated file"));
-        assert!(refused(&certificate.replacen("MII", "AII", 1)).contains("a damaged certificate"));
+        assert_eq!(parse(request.as_bytes()).unsupported, Some(UnsupportedContent::SigningRequest));
+        let (certificate, _) = self_signed(&["a.example"]);
+        let error_message =
+            |file: &str| FileContents::default().add("certificate", file.as_bytes()).unwrap_err().to_string();
+        assert!(error_message(&certificate[..200]).contains("a truncated file"));
+        assert!(error_message(&certificate.replacen("MII", "AII", 1)).contains("a damaged certificate"));
     }
 
-    /// Nothing that a file may have in it brings the process down.
     #[test]
-    fn any_file_is_read_to_its_end() {
+    fn corrupted_files_do_not_panic() {
         use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-        let (certificate, key) = web(&["a.example"]);
-        let whole = format!("{certificate}{key}").into_bytes();
+        let (certificate, key) = self_signed(&["a.example"]);
+        let original = format!("{certificate}{key}").into_bytes();
         for seed in 0..2_000 {
             let mut random = StdRng::seed_from_u64(seed);
-            let mut file = whole.clone();
+            let mut file = original.clone();
             for _ in 0..random.random_range(1..4) {
-                let at = random.random_range(0..file.len());
+                let offset = random.random_range(0..file.len());
                 match random.random_range(0..3) {
-                    0 => file[at] = random.random(),
-                    1 => file.truncate(at + 1),
-                    _ => drop(file.remove(at)),
+                    0 => file[offset] = random.random(),
+                    1 => file.truncate(offset + 1),
+                    _ => drop(file.remove(offset)),
                 }
                 if file.is_empty() {
                     break;
                 }
             }
-            // Whether it is refused depends on what was changed.
-            drop(Found::default().add("certificate", &file));
+            // Either result is valid, depending on the mutation.
+            drop(FileContents::default().add("certificate", &file));
         }
     }
 }

@@ -5,24 +5,24 @@ use zeroize::Zeroizing;
 
 use super::{Key, Pair};
 
-/// Whom our own certificates name, as nobody is to take them for a CA's.
-const SIGNER: &str = "FiberLB, in place of a CA";
+/// The common name of self-signed certificates. It makes clear that no CA issued them.
+const SELF_SIGNED_NAME: &str = "FiberLB, in place of a CA";
 
-/// The length of a SHA-256.
+/// The length of a SHA-256 digest.
 pub(crate) const DIGEST_BYTES: usize = 32;
 
 impl Key {
-    /// A new one: ECDSA on P-256, which all clients and CAs know.
+    /// Generates an ECDSA P-256 key, which all clients and CAs support.
     pub(crate) fn generate() -> Result<Self, Error> {
-        KeyPair::generate().map(|key| Self::of(&key))
+        KeyPair::generate().map(|key| Self::from_key_pair(&key))
     }
 
-    fn of(key: &KeyPair) -> Self {
+    fn from_key_pair(key: &KeyPair) -> Self {
         Self(Zeroizing::new(key.serialized_der().to_vec()))
     }
 
-    /// What a CA is sent that is to sign a certificate for these hosts: PKCS#10, in DER.
-    pub(crate) fn request(&self, hosts: &[String]) -> Result<Vec<u8>, Error> {
+    /// Returns a certificate signing request for `hosts`: PKCS#10, in DER.
+    pub(crate) fn signing_request(&self, hosts: &[String]) -> Result<Vec<u8>, Error> {
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = DistinguishedName::new();
         let request = params.serialize_request(&KeyPair::try_from(&self.0[..])?)?;
@@ -31,23 +31,24 @@ impl Key {
 }
 
 impl Pair {
-    /// Stands in for the certificate of these hosts until a CA has signed one.
+    /// Creates a self-signed certificate to serve for `hosts` until a CA issues one.
     pub(crate) fn placeholder(hosts: &[String]) -> Result<Self, Error> {
-        Self::signed_by_us(hosts, Vec::new())
+        Self::self_signed(hosts, Vec::new())
     }
 
-    /// Tells a CA that a host is ours (RFC 8737 §3).
-    pub(crate) fn answer(host: &str, digest: &[u8; DIGEST_BYTES]) -> Result<Self, Error> {
-        Self::signed_by_us(&[host.to_owned()], vec![CustomExtension::new_acme_identifier(digest)])
+    /// Creates the TLS-ALPN-01 challenge certificate that proves control of `host` (RFC 8737 §3).
+    pub(crate) fn acme_challenge(host: &str, digest: &[u8; DIGEST_BYTES]) -> Result<Self, Error> {
+        Self::self_signed(&[host.to_owned()], vec![CustomExtension::new_acme_identifier(digest)])
     }
 
-    fn signed_by_us(hosts: &[String], extensions: Vec<CustomExtension>) -> Result<Self, Error> {
-        let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(hosts)?);
+    fn self_signed(hosts: &[String], extensions: Vec<CustomExtension>) -> Result<Self, Error> {
+        let key = KeyPair::generate()?;
+        let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, SIGNER);
+        params.distinguished_name.push(DnType::CommonName, SELF_SIGNED_NAME);
         params.custom_extensions = extensions;
         let certificate = params.self_signed(&key)?;
-        Ok(Self { chain: vec![certificate.der().clone()], key: Key::of(&key) })
+        Ok(Self { chain: vec![certificate.der().clone()], key: Key::from_key_pair(&key) })
     }
 }
 
@@ -56,22 +57,22 @@ mod tests {
     use x509_parser::{certification_request::X509CertificationRequest, prelude::FromDer as _};
 
     use super::*;
-    use crate::certificates::{Facts, Files};
+    use crate::certificates::{CertificateInfo, Files};
 
     #[test]
-    fn placeholder_is_for_its_hosts_and_can_be_shown() {
+    fn placeholder_covers_its_hosts_and_is_valid() {
         let hosts = ["a.example", "www.a.example"].map(str::to_owned);
-        let made = Pair::placeholder(&hosts).unwrap();
-        let text = made.pem();
-        assert_eq!(Facts::read(&text).dns_names, hosts);
+        let placeholder = Pair::placeholder(&hosts).unwrap();
+        let text = placeholder.pem();
+        assert_eq!(CertificateInfo::from_pem(&text).dns_names, hosts);
         let files = Files { certificate: Some(text.as_bytes()), private_key: None };
-        assert_eq!(Pair::new(files, Some(made), 1_800_000_000).unwrap().chain.len(), 1);
+        assert_eq!(Pair::new(files, Some(placeholder), 1_800_000_000).unwrap().chain.len(), 1);
     }
 
     #[test]
-    fn request_names_the_hosts_and_nobody_else() {
+    fn signing_request_has_hosts_and_empty_subject() {
         let hosts = ["a.example".to_owned()];
-        let der = Key::generate().unwrap().request(&hosts).unwrap();
+        let der = Key::generate().unwrap().signing_request(&hosts).unwrap();
         let (_, request) = X509CertificationRequest::from_der(&der).unwrap();
         assert_eq!(request.certification_request_info.subject.iter().count(), 0);
         let text = String::from_utf8_lossy(&der).into_owned();

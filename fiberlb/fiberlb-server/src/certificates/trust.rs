@@ -13,23 +13,23 @@ use rustls::{
 use x509_parser::parse_x509_crl;
 
 use super::{
-    file::Found,
+    file::FileContents,
     pair::{pem, read_chain},
 };
 use crate::{metadata::records::CertificateRecord, spec::Invalid};
 
 const CA: &str = "ca";
 const CRL: &str = "crl";
-/// How a list begins. Files with private keys are not decoded only to look for one.
-const BEGIN: &[u8] = b"-----BEGIN X509 CRL-----";
-/// Every machine has all that is stored.
+/// The PEM header of a CRL. Searching for it avoids needlessly decoding files that contain private keys.
+const CRL_HEADER: &[u8] = b"-----BEGIN X509 CRL-----";
+/// The size limit, needed because every node holds all records.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The record with what others are verified by, if a specification has something of that kind.
+/// Returns `record` updated with the CA certificates or CRLs in `spec`, or `None` if `spec` has neither.
 ///
-/// # Errors
-/// It has something else as well, or the record is for something else, or nobody could be verified by it.
-pub(crate) fn trusted(
+/// Fails if `spec` has more than one kind of file, if `record` holds a different kind, or if the file is
+/// unusable for verification.
+pub(crate) fn updated_trust_record(
     spec: &CertificateSpec,
     record: &CertificateRecord,
 ) -> Result<Option<CertificateRecord>, Invalid> {
@@ -41,51 +41,51 @@ pub(crate) fn trusted(
         (Some(file), _) => (CA, file),
         (None, Some(file)) => (CRL, file),
     };
-    let refuse = |accepted: &str| Err(Invalid::new(field, "a file", accepted));
+    let reject = |accepted: &str| Err(Invalid::new(field, "a file", accepted));
     if certificate.or(private_key).is_some() || (ca.is_some() && crl.is_some()) {
-        return refuse("only one kind of file");
+        return reject("only one kind of file");
     }
     if !record.sealed_key.is_empty() {
-        return refuse("nothing, as this is a certificate with its private key");
+        return reject("nothing, as this is a certificate with its private key");
     }
     if field == CA {
         if !record.crl.is_empty() {
-            return refuse("nothing, as this is a list of revoked certificates");
+            return reject("nothing, as this is a list of revoked certificates");
         }
-        return Ok(Some(CertificateRecord { chain: authorities(file)?, ..record.clone() }));
+        return Ok(Some(CertificateRecord { chain: parse_ca_certificates(file)?, ..record.clone() }));
     }
     if !record.chain.is_empty() {
-        return refuse("nothing, as this is a CA");
+        return reject("nothing, as this is a CA");
     }
-    let crl = revoked(CRL, file)?;
+    let crl = parse_crls(CRL, file)?;
     let crl = crl.ok_or_else(|| Invalid::new(CRL, "something else", "CRLs in PEM or DER"))?;
     Ok(Some(CertificateRecord { crl, ..record.clone() }))
 }
 
-/// Certificates of CAs, as text.
-fn authorities(file: &[u8]) -> Result<String, Invalid> {
-    let mut found = Found::default();
-    found.add(CA, file)?;
+/// Validates the CA certificates in `file` and returns them as PEM.
+fn parse_ca_certificates(file: &[u8]) -> Result<String, Invalid> {
+    let mut contents = FileContents::default();
+    contents.add(CA, file)?;
     let mut roots = RootCertStore::empty();
-    for certificate in &found.certificates {
+    for certificate in &contents.certificates {
         roots.add(certificate.clone()).map_err(|error| {
             Invalid::new(CA, format!("a certificate ({error})"), "CA certificates in PEM")
         })?;
     }
     match roots.is_empty() {
         true => Err(Invalid::new(CA, "a file without a certificate", "CA certificates in PEM")),
-        false => Ok(pem("CERTIFICATE", &found.certificates)),
+        false => Ok(pem("CERTIFICATE", &contents.certificates)),
     }
 }
 
-/// Lists of revoked certificates, as text; `None` if a file has none.
-pub(super) fn revoked(field: &str, file: &[u8]) -> Result<Option<String>, Invalid> {
-    let refuse = |why: &dyn Display| Invalid::new(field, format!("a CRL ({why})"), "complete CRLs");
-    let lists = match memmem::find(file, BEGIN) {
-        // One that was passed over would let in whom it is about.
+/// Validates the CRLs in `file` and returns them as PEM, or `None` if the file contains no CRL.
+pub(super) fn parse_crls(field: &str, file: &[u8]) -> Result<Option<String>, Invalid> {
+    let reject = |reason: &dyn Display| Invalid::new(field, format!("a CRL ({reason})"), "complete CRLs");
+    let crls = match memmem::find(file, CRL_HEADER) {
+        // Fail on a malformed CRL: skipping it would accept the certificates that it revokes.
         Some(_) => {
-            let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
-            lists.map_err(|error| refuse(&error))?
+            let crls: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
+            crls.map_err(|error| reject(&error))?
         }
         None if parse_x509_crl(file).is_ok_and(|(rest, _)| rest.is_empty()) => vec![file.to_vec().into()],
         None => return Ok(None),
@@ -94,46 +94,46 @@ pub(super) fn revoked(field: &str, file: &[u8]) -> Result<Option<String>, Invali
         let found = format!("a file of {} bytes", file.len());
         return Err(Invalid::new(field, found, format!("at most {BYTES_MAX} bytes")));
     }
-    let text = pem("X509 CRL", &lists);
-    // It only looks at lists beside a CA, whichever that is.
-    let nobody = TrustAnchor {
+    let text = pem("X509 CRL", &crls);
+    // rustls parses CRLs only when building a verifier, which needs at least one trust anchor.
+    let dummy_anchor = TrustAnchor {
         subject: Der::from_slice(&[]),
         subject_public_key_info: Der::from_slice(&[]),
         name_constraints: None,
     };
-    let roots = RootCertStore { roots: vec![nobody] };
-    let read = WebPkiServerVerifier::builder_with_provider(roots.into(), default_provider().into());
-    match read.with_crls(lists.into_iter().filter(|list| !is_plain(list))).build() {
+    let roots = RootCertStore { roots: vec![dummy_anchor] };
+    let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), default_provider().into());
+    match builder.with_crls(crls.into_iter().filter(|crl| !lacks_extensions(crl))).build() {
         Ok(_verifier) => Ok(Some(text)),
-        Err(error) => Err(refuse(&error)),
+        Err(error) => Err(reject(&error)),
     }
 }
 
-/// Whether a list has no extensions. Then it is read in `tls::verifiers`, as the TLS library does not.
-fn is_plain(list: &CertificateRevocationListDer<'_>) -> bool {
-    parse_x509_crl(list).is_ok_and(|(rest, list)| rest.is_empty() && list.extensions().is_empty())
+/// True if a CRL has no extensions. rustls cannot parse such CRLs, so `tls::verifiers` handles them.
+fn lacks_extensions(crl: &CertificateRevocationListDer<'_>) -> bool {
+    parse_x509_crl(crl).is_ok_and(|(rest, crl)| rest.is_empty() && crl.extensions().is_empty())
 }
 
 impl CertificateRecord {
-    /// CAs by which others are verified.
+    /// Returns the CA certificates used to verify peers.
     pub(crate) fn roots(&self) -> RootCertStore {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(read_chain(&self.chain));
         roots
     }
 
-    /// Lists of revoked certificates, but for those without extensions.
-    pub(crate) fn revoked(&self) -> Vec<CertificateRevocationListDer<'static>> {
-        self.lists().filter(|list| !is_plain(list)).collect()
+    /// Returns the CRLs that rustls can parse.
+    pub(crate) fn crls_with_extensions(&self) -> Vec<CertificateRevocationListDer<'static>> {
+        self.crls().filter(|crl| !lacks_extensions(crl)).collect()
     }
 
-    /// Those without extensions.
-    pub(crate) fn plainly_revoked(&self) -> Vec<CertificateRevocationListDer<'static>> {
-        self.lists().filter(is_plain).collect()
+    /// Returns the CRLs that rustls cannot parse.
+    pub(crate) fn crls_without_extensions(&self) -> Vec<CertificateRevocationListDer<'static>> {
+        self.crls().filter(lacks_extensions).collect()
     }
 
-    fn lists(&self) -> impl Iterator<Item = CertificateRevocationListDer<'static>> {
-        // They were read before they were written.
+    fn crls(&self) -> impl Iterator<Item = CertificateRevocationListDer<'static>> {
+        // The CRLs were validated before they were stored.
         CertificateRevocationListDer::pem_slice_iter(self.crl.as_bytes()).filter_map(Result::ok)
     }
 }
@@ -142,37 +142,41 @@ impl CertificateRecord {
 mod tests {
     use super::*;
     use crate::{
-        certificates::examples::{ca, crl, web},
+        certificates::examples::{ca, crl, self_signed},
         spec,
     };
 
-    fn refusal(spec: &CertificateSpec, record: &CertificateRecord) -> String {
-        trusted(spec, record).unwrap_err().to_string()
+    fn error_message(spec: &CertificateSpec, record: &CertificateRecord) -> String {
+        updated_trust_record(spec, record).unwrap_err().to_string()
     }
 
     #[test]
-    fn record_stays_what_it_is_for() {
+    fn record_cannot_change_between_ca_and_crl() {
         let root = ca("Root", None);
-        let of_ca = CertificateSpec { ca: Some(root.pem().into_bytes()), ..CertificateSpec::default() };
-        let of_list =
+        let ca_spec = CertificateSpec { ca: Some(root.pem().into_bytes()), ..CertificateSpec::default() };
+        let crl_spec =
             CertificateSpec { crl: Some(crl(&root, &[7]).into_bytes()), ..CertificateSpec::default() };
         let empty = spec::certificate(&CertificateSpec::default(), None).unwrap();
-        assert_eq!(trusted(&CertificateSpec::default(), &empty).unwrap(), None);
-        let (ca, list) =
-            (trusted(&of_ca, &empty).unwrap().unwrap(), trusted(&of_list, &empty).unwrap().unwrap());
-        assert_eq!((ca.roots().len(), list.revoked().len()), (1, 1));
-        assert_eq!(trusted(&of_ca, &ca).unwrap(), Some(ca.clone()));
-        assert!(refusal(&of_list, &ca).contains("this is a CA"));
-        assert!(refusal(&of_ca, &list).contains("this is a list"));
-        let both = CertificateSpec { crl: of_list.crl, ..of_ca };
-        assert!(refusal(&both, &empty).starts_with("ca: "));
+        assert_eq!(updated_trust_record(&CertificateSpec::default(), &empty).unwrap(), None);
+        let ca = updated_trust_record(&ca_spec, &empty).unwrap().unwrap();
+        let crl_record = updated_trust_record(&crl_spec, &empty).unwrap().unwrap();
+        assert_eq!(ca.roots().len(), 1);
+        assert_eq!(crl_record.crls_with_extensions().len(), 1);
+        assert_eq!(updated_trust_record(&ca_spec, &ca).unwrap(), Some(ca.clone()));
+        assert!(error_message(&crl_spec, &ca).contains("this is a CA"));
+        assert!(error_message(&ca_spec, &crl_record).contains("this is a list"));
+        let both = CertificateSpec { crl: crl_spec.crl, ..ca_spec };
+        assert!(error_message(&both, &empty).starts_with("ca: "));
 
-        let (certificate, _) = web(&["a.example"]);
-        let wrong = CertificateSpec { crl: Some(certificate.into_bytes()), ..CertificateSpec::default() };
-        assert!(refusal(&wrong, &empty).starts_with("crl: something else"));
-        let der = list.revoked().remove(0).to_vec();
-        assert_eq!(revoked(CRL, &der).unwrap(), Some(list.crl));
-        let plain = include_str!("../tls/verifiers/plain/list.pem");
-        assert!(revoked(CRL, plain.as_bytes()).unwrap().is_some(), "it has no extensions");
+        let (certificate, _) = self_signed(&["a.example"]);
+        let not_a_crl = CertificateSpec { crl: Some(certificate.into_bytes()), ..CertificateSpec::default() };
+        assert!(error_message(&not_a_crl, &empty).starts_with("crl: something else"));
+        let der = crl_record.crls_with_extensions().remove(0).to_vec();
+        assert_eq!(parse_crls(CRL, &der).unwrap(), Some(crl_record.crl));
+        let without_extensions = include_str!("../tls/verifiers/plain/list.pem");
+        assert!(
+            parse_crls(CRL, without_extensions.as_bytes()).unwrap().is_some(),
+            "a CRL without extensions is accepted"
+        );
     }
 }

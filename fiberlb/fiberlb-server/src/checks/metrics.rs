@@ -16,10 +16,10 @@ use uuid::Uuid;
 
 use crate::plan::{Plan, Target};
 
-/// What each state is called, in the order of [`index`].
+/// The label value of each state, in the order of [`index`].
 const STATES: [&str; 6] = ["unchecked", "up", "down", "ejected", "drained", "disabled"];
 
-/// Clones are of the same census.
+/// Member counts by pool and state. Clones share the same data.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HealthMetrics {
     pools: Arc<RwLock<BTreeMap<Uuid, [u32; STATES.len()]>>>,
@@ -38,14 +38,14 @@ fn index(state: State) -> usize {
 }
 
 impl HealthMetrics {
-    /// Counts all members of a pool anew.
-    pub(super) fn count<'a>(&self, pool: Uuid, reports: impl Iterator<Item = Report<'a, Target>>) {
+    /// Replaces the member counts of a pool.
+    pub(super) fn update_pool<'a>(&self, pool: Uuid, reports: impl Iterator<Item = Report<'a, Target>>) {
         let mut counts = [0; STATES.len()];
         reports.for_each(|report| counts[index(report.state)] += 1);
         self.pools.write().unwrap_or_else(PoisonError::into_inner).insert(pool, counts);
     }
 
-    /// Forgets pools that are not in the plan.
+    /// Removes pools that are not in the plan.
     pub(super) fn retain(&self, plan: &Plan) {
         let mut pools = self.pools.write().unwrap_or_else(PoisonError::into_inner);
         pools.retain(|id, _| plan.pools.contains_key(id));
@@ -55,13 +55,10 @@ impl HealthMetrics {
 impl Collector for HealthMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let help = "Health checks skipped because their project had too many in progress";
-        self.skipped.encode(encoder.encode_descriptor(
-            "fiberlb_checks_skipped",
-            help,
-            None,
-            MetricType::Counter,
-        )?)?;
-        let (name, help) = ("fiberlb_members", "Members by their state");
+        let skipped = encoder.encode_descriptor("fiberlb_checks_skipped", help, None, MetricType::Counter)?;
+        self.skipped.encode(skipped)?;
+        let name = "fiberlb_members";
+        let help = "Pool members by health state";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (pool, counts) in &*self.pools.read().unwrap_or_else(PoisonError::into_inner) {
             let pool = pool.to_string();

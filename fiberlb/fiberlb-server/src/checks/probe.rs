@@ -1,4 +1,4 @@
-//! One check of a member.
+//! Runs a single health check against a member.
 
 mod datagram;
 mod grpc;
@@ -15,105 +15,121 @@ use tokio::{
 };
 
 use crate::{
-    plan::{Check, CheckRequest, Over, Target},
-    proxy::is_lack,
-    proxy_protocol::{self, Ends},
+    plan::{Check, CheckRequest, CheckTransport, Target},
+    proxy::is_resource_exhaustion,
+    proxy_protocol::{self, AddressPair},
     tls::MemberTls,
 };
 
-/// Of most answers, as much as there is to look at.
-const ANSWER_BYTES: usize = 4 << 10;
+/// The initial buffer size, which fits the head of most responses.
+const RESPONSE_BUFFER_BYTES: usize = 4 << 10;
 
-/// Checks a member, and says what is wrong with it in words that stay the same for as long as it is. `None`: nobody knows, as
-/// this machine has run out of something.
+/// Checks a member. The error message stays the same while the failure does. Returns `None` if the check was
+/// inconclusive because this node ran out of a resource.
 pub(super) async fn check(target: &Target, check: &Check) -> Option<Result<(), String>> {
-    let address = target.checked_at;
-    // What is checked elsewhere is another server.
+    let address = target.check_address;
+    // A separate monitor address is a different server, so the member's TLS settings do not apply.
     let tls = target.tls.as_deref().filter(|_| address == target.address);
-    // Most checks hold kilobytes. In boxes, they do not make each knock as large.
-    let seen = async {
-        match (tls, check.over, &check.request) {
-            (Some(tls), ..) => Box::pin(secured(target, tls, check)).await,
-            (None, Over::Tcp, None) => tcp_probe::knock(address, target.interface).await.map(Ok),
-            (None, Over::Tcp, Some(request)) => Box::pin(ask(connect(target).await?, address, request)).await,
-            (None, Over::Tls, request) => Box::pin(greet(target, request.as_ref())).await,
-            // Silence is all that there is to hear, so it must not take the whole time.
-            (None, Over::Udp, _) => {
-                Box::pin(datagram::knock(address, target.interface, check.timeout / 2)).await.map(Ok)
+    // Most of these futures take kilobytes. Boxing them keeps the plain TCP check small.
+    let probe = async {
+        match (tls, check.transport, &check.request) {
+            (Some(tls), ..) => Box::pin(check_over_pool_tls(target, tls, check)).await,
+            (None, CheckTransport::Tcp, None) => tcp_probe::probe(address, target.interface).await.map(Ok),
+            (None, CheckTransport::Tcp, Some(request)) => {
+                Box::pin(check_http(connect(target).await?, address, request)).await
             }
-            (None, Over::Grpc, _) if target.interface.is_some() => {
-                Box::pin(grpc::ask_over(connect(target).await?, "http", address)).await
+            (None, CheckTransport::Tls, request) => {
+                Box::pin(check_unverified_tls(target, request.as_ref())).await
             }
-            (None, Over::Grpc, _) => Box::pin(grpc::ask(address)).await,
+            // A healthy UDP member may send nothing, so stop waiting before the check times out.
+            (None, CheckTransport::Udp, _) => {
+                Box::pin(datagram::probe(address, target.interface, check.timeout / 2)).await.map(Ok)
+            }
+            (None, CheckTransport::Grpc, _) if target.interface.is_some() => {
+                Box::pin(grpc::check_over(connect(target).await?, "http", address)).await
+            }
+            (None, CheckTransport::Grpc, _) => Box::pin(grpc::check(address)).await,
         }
     };
-    match timeout(check.timeout, seen).await {
-        Ok(seen) => judge(seen),
+    match timeout(check.timeout, probe).await {
+        Ok(outcome) => classify(outcome),
         Err(_elapsed) => Some(Err(format!("timed out after {} ms", check.timeout.as_millis()))),
     }
 }
 
-/// Makes a handshake with whatever certificate the member has, and then sends the request, if there is one.
-async fn greet(target: &Target, request: Option<&CheckRequest>) -> io::Result<Result<(), String>> {
+/// Performs a TLS handshake without verifying the certificate, then sends the request, if any.
+async fn check_unverified_tls(
+    target: &Target,
+    request: Option<&CheckRequest>,
+) -> io::Result<Result<(), String>> {
     let host = request.and_then(|request| request.host.as_deref());
-    let stream = tls::open(connect(target).await?, target.checked_at, host).await?;
+    let stream = tls::connect_unverified(connect(target).await?, target.check_address, host).await?;
     match request {
-        Some(request) => ask(stream, target.checked_at, request).await,
+        Some(request) => check_http(stream, target.check_address, request).await,
         None => Ok(Ok(())),
     }
 }
 
-/// Checks a member that speaks TLS: whatever is asked, it is asked over that.
-async fn secured(target: &Target, tls: &MemberTls, check: &Check) -> io::Result<Result<(), String>> {
-    let (stream, address) = (connect(target).await?, target.checked_at);
+/// Checks a member of a TLS-enabled pool. Every check type runs over the pool's TLS.
+async fn check_over_pool_tls(
+    target: &Target,
+    tls: &MemberTls,
+    check: &Check,
+) -> io::Result<Result<(), String>> {
+    let stream = connect(target).await?;
+    let address = target.check_address;
     match &check.request {
-        _ if check.over == Over::Grpc => {
-            Box::pin(grpc::ask_over(tls::meet(stream, tls, Some(true)).await?, "https", address)).await
+        _ if check.transport == CheckTransport::Grpc => {
+            let stream = tls::connect_with_pool_settings(stream, tls, Some(true)).await?;
+            Box::pin(grpc::check_over(stream, "https", address)).await
         }
-        Some(request) => ask(tls::meet(stream, tls, Some(false)).await?, address, request).await,
-        None => tls::meet(stream, tls, None).await.map(|_stream| Ok(())),
+        Some(request) => {
+            check_http(tls::connect_with_pool_settings(stream, tls, Some(false)).await?, address, request)
+                .await
+        }
+        None => tls::connect_with_pool_settings(stream, tls, None).await.map(|_stream| Ok(())),
     }
 }
 
-/// What an outcome says of the member.
-fn judge(seen: io::Result<Result<(), String>>) -> Option<Result<(), String>> {
-    match seen {
-        Ok(seen) => Some(seen),
-        Err(error) if is_lack(&error) => None,
+/// Converts I/O errors to check failures, except for local resource exhaustion, which is inconclusive.
+fn classify(outcome: io::Result<Result<(), String>>) -> Option<Result<(), String>> {
+    match outcome {
+        Ok(outcome) => Some(outcome),
+        Err(error) if is_resource_exhaustion(&error) => None,
         Err(error) => Some(Err(describe(&error))),
     }
 }
 
-/// Connects as for a client, where members are told who that is: here it is this machine.
+/// Connects to a member. If it expects the PROXY protocol, sends a header with this node as the client.
 async fn connect(target: &Target) -> io::Result<TcpStream> {
     let mut stream =
-        crate::dial::tcp(target.checked_at, target.interface)?.connect(target.checked_at).await?;
-    // What is checked elsewhere is another server.
-    if let Some(version) = target.proxy.filter(|_| target.checked_at == target.address) {
-        let ends = Ends { client: stream.local_addr()?, server: stream.peer_addr()? };
-        stream.write_all(&proxy_protocol::own_header(version, ends)).await?;
+        crate::dial::tcp(target.check_address, target.interface)?.connect(target.check_address).await?;
+    // A separate monitor address is a different server, which expects no PROXY header.
+    if let Some(version) = target.proxy.filter(|_| target.check_address == target.address) {
+        let ends = AddressPair { client: stream.local_addr()?, server: stream.peer_addr()? };
+        stream.write_all(&proxy_protocol::local_header(version, ends)).await?;
     }
     Ok(stream)
 }
 
-/// Sends a request, and looks at the status of the answer.
-async fn ask(
+/// Sends an HTTP request and checks the response status.
+async fn check_http(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     address: SocketAddr,
     request: &CheckRequest,
 ) -> io::Result<Result<(), String>> {
-    let status = status(stream, address, request).await?;
+    let status = fetch_status(stream, address, request).await?;
     Ok(if request.codes.contains(status) { Ok(()) } else { Err(format!("HTTP status {status}")) })
 }
 
-async fn status(
+async fn fetch_status(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     address: SocketAddr,
     request: &CheckRequest,
 ) -> io::Result<u16> {
     let CheckRequest { method, path, host, .. } = request;
     let host = host.clone().unwrap_or_else(|| address.to_string());
-    // Some servers wait for data if nothing says that there is none.
+    // Some servers wait for a body unless `Content-Length` is 0.
     let length =
         if matches!(method.as_str(), "POST" | "PUT" | "PATCH") { "Content-Length: 0\r\n" } else { "" };
     let head = format!(
@@ -121,30 +137,31 @@ async fn status(
     );
     stream.write_all(head.as_bytes()).await?;
     stream.flush().await?;
-    let (mut arrived, mut seen) = (Vec::with_capacity(ANSWER_BYTES), 0);
+    let mut buffer = Vec::with_capacity(RESPONSE_BUFFER_BYTES);
+    let mut scanned_bytes = 0;
     loop {
-        if stream.read_buf(&mut arrived).await? == 0 {
+        if stream.read_buf(&mut buffer).await? == 0 {
             return Err(io::Error::other("connection closed without a response"));
         }
         loop {
-            if let Some((head, original_bytes)) = fiberlb_http::repair_response_head(&arrived) {
-                arrived.splice(..original_bytes, head);
-                seen = 0;
+            if let Some((head, original_bytes)) = fiberlb_http::repair_response_head(&buffer) {
+                buffer.splice(..original_bytes, head);
+                scanned_bytes = 0;
             }
-            let read = ResponseHead::read(&arrived, seen, RequestSummary::by(method));
-            let Some(answer) = read.map_err(io::Error::other)? else { break };
-            if !answer.is_interim() {
-                return Ok(answer.status);
+            let parsed = ResponseHead::read(&buffer, scanned_bytes, RequestSummary::for_method(method));
+            let Some(response) = parsed.map_err(io::Error::other)? else { break };
+            if !response.is_interim() {
+                return Ok(response.status);
             }
-            let head_bytes = answer.head_bytes;
-            arrived.drain(..head_bytes);
-            seen = 0;
+            let head_bytes = response.head_bytes;
+            buffer.drain(..head_bytes);
+            scanned_bytes = 0;
         }
-        seen = arrived.len();
+        scanned_bytes = buffer.len();
     }
 }
 
-/// What the system says, without its number for it.
+/// Returns the error's message in lower case, without the OS error number.
 fn describe(error: &io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or_default().to_lowercase()
@@ -168,27 +185,28 @@ mod tests {
     }
 
     fn http(codes: &str) -> Check {
-        let (method, path) = ("GET".to_owned(), "/health?full".to_owned());
+        let method = "GET".to_owned();
+        let path = "/health?full".to_owned();
         let request = CheckRequest { method, path, host: None, codes: codes.parse().unwrap() };
-        Check { timeout: Duration::from_secs(10), over: Over::Tcp, request: Some(request) }
+        Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tcp, request: Some(request) }
     }
 
-    fn at(address: SocketAddr) -> Target {
-        Target { address, checked_at: address, interface: None, is_http2: false, proxy: None, tls: None }
+    fn target_at(address: SocketAddr) -> Target {
+        Target { address, check_address: address, interface: None, is_http2: false, proxy: None, tls: None }
     }
 
     #[tokio::test]
-    async fn connection_is_enough_where_nothing_is_asked() {
-        let tcp = Check { timeout: Duration::from_secs(10), over: Over::Tcp, request: None };
+    async fn tcp_check_needs_only_a_connection() {
+        let tcp = Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tcp, request: None };
         let (listener, address) = listener();
-        assert_eq!(check(&at(address), &tcp).await, Some(Ok(())));
+        assert_eq!(check(&target_at(address), &tcp).await, Some(Ok(())));
         drop(listener);
-        assert_eq!(check(&at(address), &tcp).await, Some(Err("connection refused".to_owned())));
+        assert_eq!(check(&target_at(address), &tcp).await, Some(Err("connection refused".to_owned())));
     }
 
     #[tokio::test]
-    async fn status_must_be_one_of_those_that_are_expected() {
-        for (answer, expected) in [
+    async fn http_check_requires_expected_status() {
+        for (response, expected) in [
             ("HTTP/1.1 204 No Content\r\n\r\n", Ok(())),
             ("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", Ok(())),
             ("HTTP/1.1 503 Service Unavailable\r\n\r\n", Err("HTTP status 503")),
@@ -200,11 +218,11 @@ mod tests {
                 let (mut stream, _) = listener.accept().unwrap();
                 let mut request = [0; 1_024];
                 let bytes = stream.read(&mut request).unwrap();
-                stream.write_all(answer.as_bytes()).unwrap();
+                stream.write_all(response.as_bytes()).unwrap();
                 String::from_utf8_lossy(&request[..bytes]).into_owned()
             });
-            let seen = check(&at(address), &http("200-204")).await;
-            assert_eq!(seen, Some(expected.map_err(str::to_owned)), "{answer:?}");
+            let outcome = check(&target_at(address), &http("200-204")).await;
+            assert_eq!(outcome, Some(expected.map_err(str::to_owned)), "{response:?}");
             let request = member.join().unwrap();
             assert!(
                 request.starts_with(&format!("GET /health?full HTTP/1.1\r\nHost: {address}\r\n")),
@@ -214,14 +232,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn member_that_hangs_fails_in_time() {
+    async fn hanging_member_times_out() {
         let (_listener, address) = listener();
-        let hurried = Check { timeout: Duration::from_millis(20), ..http("200") };
-        assert_eq!(check(&at(address), &hurried).await, Some(Err("timed out after 20 ms".to_owned())));
+        let short_timeout = Check { timeout: Duration::from_millis(20), ..http("200") };
+        assert_eq!(
+            check(&target_at(address), &short_timeout).await,
+            Some(Err("timed out after 20 ms".to_owned()))
+        );
     }
 
     #[tokio::test]
-    async fn member_that_wants_to_know_its_clients_hears_who_checks_it() {
+    async fn check_sends_proxy_header() {
         let (listener, address) = listener();
         let member = thread::spawn(move || {
             let (stream, checker) = listener.accept().unwrap();
@@ -230,43 +251,50 @@ mod tests {
             (&stream).write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
             (lines[0].clone(), checker.port())
         });
-        let target = Target { proxy: Some(proxy_protocol::ProxyVersion::V1), ..at(address) };
+        let target = Target { proxy: Some(proxy_protocol::ProxyVersion::V1), ..target_at(address) };
         assert_eq!(check(&target, &http("200")).await, Some(Ok(())));
         let (header, port) = member.join().unwrap();
         assert_eq!(header, format!("PROXY TCP4 127.0.0.1 127.0.0.1 {port} {}", address.port()));
     }
 
     #[tokio::test]
-    async fn port_of_datagrams_is_well_unless_it_refuses_them() {
-        let (silent, closed) =
-            (UdpSocket::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
-        let [silent_at, closed_at] = [&silent, &closed].map(|socket| socket.local_addr().unwrap());
+    async fn udp_check_passes_unless_port_is_closed() {
+        let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let closed = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let silent_address = silent.local_addr().unwrap();
+        let closed_address = closed.local_addr().unwrap();
         drop(closed);
-        let udp =
-            |timeout_ms| Check { timeout: Duration::from_millis(timeout_ms), over: Over::Udp, request: None };
-        assert_eq!(check(&at(silent_at), &udp(50)).await, Some(Ok(())));
-        assert_eq!(check(&at(closed_at), &udp(20_000)).await, Some(Err("connection refused".to_owned())));
+        let udp = |timeout_ms| Check {
+            timeout: Duration::from_millis(timeout_ms),
+            transport: CheckTransport::Udp,
+            request: None,
+        };
+        assert_eq!(check(&target_at(silent_address), &udp(50)).await, Some(Ok(())));
+        assert_eq!(
+            check(&target_at(closed_address), &udp(20_000)).await,
+            Some(Err("connection refused".to_owned()))
+        );
     }
 
     #[tokio::test]
-    async fn who_speaks_no_tls_fails_its_checks() {
+    async fn tls_check_fails_for_plaintext_member() {
         let (listener, address) = listener();
         let member = thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             stream.write_all(b"220 mail.example ESMTP\r\n").unwrap();
             stream.read(&mut [0; 1_024]).unwrap()
         });
-        let hello = Check { timeout: Duration::from_secs(10), over: Over::Tls, request: None };
-        assert!(matches!(check(&at(address), &hello).await, Some(Err(_))));
+        let hello = Check { timeout: Duration::from_secs(10), transport: CheckTransport::Tls, request: None };
+        assert!(matches!(check(&target_at(address), &hello).await, Some(Err(_))));
         assert!(member.join().unwrap() > 0);
     }
 
     #[test]
-    fn member_is_not_blamed_for_what_this_machine_lacks() {
-        let lack = io::Error::from_raw_os_error(nix::libc::EMFILE);
-        assert_eq!(judge(Err(lack)), None);
+    fn local_resource_exhaustion_is_inconclusive() {
+        let out_of_files = io::Error::from_raw_os_error(nix::libc::EMFILE);
+        assert_eq!(classify(Err(out_of_files)), None);
         assert_eq!(
-            judge(Err(io::ErrorKind::ConnectionReset.into())),
+            classify(Err(io::ErrorKind::ConnectionReset.into())),
             Some(Err("connection reset".to_owned()))
         );
     }

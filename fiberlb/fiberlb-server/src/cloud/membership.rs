@@ -1,4 +1,5 @@
-//! Compares a pool's members with the ports and groups that they follow. An unavailable service changes nothing.
+//! Compares a pool's members with the ports and groups that they follow. An unavailable service changes
+//! nothing.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -15,22 +16,25 @@ use crate::{
     spec::new_member,
 };
 
-/// A member that should be there, wherever its port is.
+/// A desired member whose address follows a network port.
 struct Follower {
     record: MemberRecord,
     group: Option<Uuid>,
-    /// Where it is now; empty: it is new.
+    /// The current address, or empty for a new member.
     address: String,
 }
 
-/// The members that come or change, and with `None` those that go.
+/// Returns the changes by address: a record for each added or updated member, and `None` for each removed
+/// one.
 pub(crate) async fn changes(
     cloud: &Cloud,
     project: &str,
     groups: &[GroupRecord],
     members: &BTreeMap<SocketAddr, MemberRecord>,
 ) -> Result<BTreeMap<SocketAddr, Option<MemberRecord>>, Status> {
-    let (mut followers, mut grouped, mut changes) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+    let mut followers = Vec::new();
+    let mut grouped = BTreeMap::new();
+    let mut changes = BTreeMap::new();
     for (address, record) in members {
         let Some(GuestRecord { port: Some(port), group, .. }) = record.guest else { continue };
         let follower = (
@@ -47,16 +51,16 @@ pub(crate) async fn changes(
     for group in groups {
         let instances = match cloud.ports(project, "", &group.id.to_string()).await {
             Err(status) if status.code() == Code::NotFound => continue,
-            found => BTreeMap::from_iter(found?.instances),
+            result => BTreeMap::from_iter(result?.instances),
         };
         for (port, name) in instances {
-            let new = || Follower {
+            let new_follower = || Follower {
                 record: MemberRecord { name, ..new_member() },
                 group: Some(group.id),
                 address: String::new(),
             };
             let key = (port, group.port);
-            let follower = grouped.remove(&key).unwrap_or_else(new);
+            let follower = grouped.remove(&key).unwrap_or_else(new_follower);
             followers.push((key, follower));
         }
     }
@@ -65,11 +69,13 @@ pub(crate) async fn changes(
         address: follower.address.clone(),
         ..MemberQuery::default()
     };
-    let resolved = cloud.resolve(project, &followers.iter().map(query).collect::<Vec<_>>()).await?;
-    for (((_, port), Follower { record, group, .. }), found) in followers.into_iter().zip(resolved) {
-        let Some(guest) = guest(&found) else { continue };
-        let address = SocketAddr::new(parse(&found.address)?, port);
-        if changes.get(&address).map_or_else(|| !members.contains_key(&address), Option::is_none) {
+    let queries: Vec<_> = followers.iter().map(query).collect();
+    let resolved = cloud.resolve(project, &queries).await?;
+    for (((_, port), Follower { record, group, .. }), resolution) in followers.into_iter().zip(resolved) {
+        let Some(guest) = guest(&resolution) else { continue };
+        let address = SocketAddr::new(parse(&resolution.address)?, port);
+        let is_free = changes.get(&address).map_or_else(|| !members.contains_key(&address), Option::is_none);
+        if is_free {
             changes.insert(
                 address,
                 Some(MemberRecord { guest: Some(GuestRecord { group, ..guest }), ..record }),

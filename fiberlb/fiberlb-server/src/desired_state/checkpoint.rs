@@ -1,4 +1,4 @@
-//! The checkpoint format of the desired state: JSON whose names later versions must read.
+//! The checkpoint format of the desired state: JSON, whose field names later releases must keep reading.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -12,9 +12,9 @@ use crate::metadata::{
     records::{BalancerRecord, CertificateRecord, ListenerRecord},
 };
 
-/// The file, as JSON.
+/// The content of the checkpoint file. It is generic so that writing can borrow the records.
 #[derive(Debug, Serialize, Deserialize)]
-struct Saved<B, L, P, C> {
+struct Checkpoint<B, L, P, C> {
     version: Version,
     balancers: B,
     listeners: L,
@@ -29,7 +29,7 @@ struct Saved<B, L, P, C> {
     isolation: Isolation,
 }
 
-type Loaded = Saved<
+type OwnedCheckpoint = Checkpoint<
     BTreeMap<Uuid, BalancerRecord>,
     BTreeMap<Uuid, ListenerRecord>,
     BTreeMap<Uuid, DesiredPool>,
@@ -37,14 +37,14 @@ type Loaded = Saved<
 >;
 
 pub(super) fn read(bytes: &[u8]) -> io::Result<DesiredState> {
-    let Loaded {
+    let OwnedCheckpoint {
         version,
         balancers,
         listeners,
         pools,
         certificates,
         address_pools,
-        unread,
+        unread: unreadable,
         projects,
         isolation,
     } = serde_json::from_slice(bytes)?;
@@ -57,13 +57,13 @@ pub(super) fn read(bytes: &[u8]) -> io::Result<DesiredState> {
         pools,
         certificates,
         address_pools,
-        unread,
+        unreadable,
         projects,
         isolation,
     })
 }
 
-pub(super) fn write(wanted: &DesiredState) -> io::Result<Vec<u8>> {
+pub(super) fn write(desired: &DesiredState) -> io::Result<Vec<u8>> {
     let DesiredState {
         version,
         balancers,
@@ -71,24 +71,24 @@ pub(super) fn write(wanted: &DesiredState) -> io::Result<Vec<u8>> {
         pools,
         certificates,
         address_pools,
-        unread,
+        unreadable,
         projects,
         isolation,
-    } = wanted;
+    } = desired;
     let pools: BTreeMap<_, _> = pools.iter().map(|(id, pool)| (id, &**pool)).collect();
     let certificates: BTreeMap<_, _> = certificates.iter().map(|(id, record)| (id, &**record)).collect();
-    let saved = Saved {
+    let checkpoint = Checkpoint {
         version: *version,
         balancers,
         listeners,
         pools,
         certificates,
         address_pools: address_pools.clone(),
-        unread: unread.clone(),
+        unread: unreadable.clone(),
         projects: projects.clone(),
         isolation: isolation.clone(),
     };
-    Ok(serde_json::to_vec(&saved)?)
+    Ok(serde_json::to_vec(&checkpoint)?)
 }
 
 #[cfg(test)]
@@ -102,18 +102,21 @@ mod tests {
     };
 
     #[test]
-    fn what_was_saved_is_loaded_and_what_is_damaged_is_not() {
-        let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
-        wanted.balancers.insert(balancer, examples::balancer());
-        wanted.listeners.insert(Uuid::now_v7(), examples::listener(balancer, 80, Some(pool)));
+    fn checkpoint_round_trips_and_rejects_corruption() {
+        let balancer = Uuid::now_v7();
+        let pool = Uuid::now_v7();
+        let mut desired = DesiredState { version: Version(7), ..DesiredState::default() };
+        desired.balancers.insert(balancer, examples::balancer());
+        desired.listeners.insert(Uuid::now_v7(), examples::listener(balancer, 80, Some(pool)));
         let record = metadata_store::encode(&examples::pool(balancer)).unwrap();
-        wanted.put(&keys::object(Kind::Pool, "shop", pool), &record);
+        desired.put(&keys::object(Kind::Pool, "shop", pool), &record);
         let member = metadata_store::encode(&examples::member()).unwrap();
-        wanted.put(&keys::member("shop", pool, "[fd00::1]:80".parse().unwrap()), &member);
-        let loaded = read(&write(&wanted).unwrap()).unwrap();
-        assert_eq!((loaded.version, &loaded.pools), (wanted.version, &wanted.pools));
-        assert_eq!((loaded.balancers, loaded.listeners), (wanted.balancers, wanted.listeners));
+        desired.put(&keys::member("shop", pool, "[fd00::1]:80".parse().unwrap()), &member);
+        let loaded = read(&write(&desired).unwrap()).unwrap();
+        assert_eq!(loaded.version, desired.version);
+        assert_eq!(loaded.pools, desired.pools);
+        assert_eq!(loaded.balancers, desired.balancers);
+        assert_eq!(loaded.listeners, desired.listeners);
         assert!(read(b"{").is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! The records that keep projects apart in the data plane. Pure.
+//! The records that isolate projects from each other in the data plane. Does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,18 +12,18 @@ use uuid::Uuid;
 
 use crate::metadata::{
     keys,
-    records::MachineRecord,
+    records::NodeRecord,
     sharing::{BlockRecord, BudgetsRecord, GrantsRecord},
 };
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Isolation {
-    /// By node name.
+    /// Each node's own IP addresses, by node name.
     pub(crate) node_addresses: BTreeMap<String, BTreeSet<IpAddr>>,
     pub(crate) grants: DomainGrants,
     pub(crate) blocked_members: BTreeMap<Uuid, BlockRecord>,
-    /// By project.
+    /// The connection limit of each project.
     pub(crate) connections_max: BTreeMap<String, u32>,
 }
 
@@ -31,8 +31,8 @@ impl Isolation {
     /// Applies a write, or with `None` a deletion, and returns whether anything changed. Nodes report after
     /// every new plan, so a report with the same addresses must not count as a change.
     pub(super) fn apply(&mut self, key: &str, value: Option<&[u8]>) -> Result<bool, StoreError> {
-        if let Some(node) = key.strip_prefix(keys::MACHINES) {
-            let addresses = read::<MachineRecord>(key, value)?.map(|report| report.node_addresses);
+        if let Some(node) = key.strip_prefix(keys::NODES) {
+            let addresses = read::<NodeRecord>(key, value)?.map(|report| report.node_addresses);
             let addresses = addresses.filter(|addresses| !addresses.is_empty());
             return Ok(set(&mut self.node_addresses, node.to_owned(), addresses));
         }

@@ -1,7 +1,7 @@
-//! Records that this program cannot read, because a newer one has written them. Pure.
+//! Tracks records that this release cannot decode because a newer one wrote them. Does no I/O.
 //!
-//! Programs are replaced machine by machine, so for a while some are older than the records. They have to know of what, or they would say that
-//! all is served as it is wanted.
+//! During a rolling upgrade, some nodes are older than the records. They must track which records are
+//! affected, or they would wrongly report that they serve the desired state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,28 +11,28 @@ use std::{
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::metadata::keys::Place;
+use crate::metadata::keys::ParsedKey;
 
-/// Which records cannot be read in their newest form.
+/// The records whose latest revision cannot be decoded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct UnreadableRecords {
     pub(crate) listeners: BTreeSet<Uuid>,
     /// Load balancers, pools and certificates.
     others: BTreeSet<Uuid>,
-    /// The ids of members, by their pools and addresses.
+    /// Member ids, by pool and address.
     members: BTreeMap<Uuid, BTreeMap<SocketAddr, Uuid>>,
     pub(crate) address_pools: bool,
 }
 
-/// What every version writes of a member.
+/// The part of a stored member that is the same in every release.
 #[derive(Deserialize)]
-struct Named {
-    record: Identified,
+struct MemberEnvelope {
+    record: MemberId,
 }
 
 #[derive(Deserialize)]
-struct Identified {
+struct MemberId {
     id: Uuid,
 }
 
@@ -41,45 +41,46 @@ impl UnreadableRecords {
         *self == Self::default()
     }
 
-    /// Whether it is a listener, a load balancer, a pool or a certificate that cannot be read. No two of them have the same id.
-    pub(crate) fn has(&self, id: Uuid) -> bool {
+    /// True if `id` is an unreadable listener, load balancer, pool or certificate. Ids are unique across
+    /// these kinds.
+    pub(crate) fn contains(&self, id: Uuid) -> bool {
         self.listeners.contains(&id) || self.others.contains(&id)
     }
 
-    /// All of these.
+    /// Returns the ids of all unreadable listeners, load balancers, pools and certificates.
     pub(super) fn objects(&self) -> impl Iterator<Item = Uuid> {
         self.listeners.iter().chain(&self.others).copied()
     }
 
-    /// The pools and addresses of members.
-    pub(super) fn seats(&self) -> impl Iterator<Item = (Uuid, SocketAddr)> {
-        let seats = |(pool, members): (&Uuid, &BTreeMap<SocketAddr, Uuid>)| {
+    /// Returns the pool and address of each unreadable member.
+    pub(super) fn member_slots(&self) -> impl Iterator<Item = (Uuid, SocketAddr)> {
+        let slots = |(pool, members): (&Uuid, &BTreeMap<SocketAddr, Uuid>)| {
             let pool = *pool;
             members.keys().map(move |address| (pool, *address)).collect::<Vec<_>>()
         };
-        self.members.iter().flat_map(seats)
+        self.members.iter().flat_map(slots)
     }
 
-    /// Members of a pool, each with its address.
+    /// Returns the address and id of each unreadable member of `pool`.
     pub(crate) fn members(&self, pool: Uuid) -> impl Iterator<Item = (SocketAddr, Uuid)> {
         self.members.get(&pool).into_iter().flatten().map(|(address, id)| (*address, *id))
     }
 
-    /// A record has changed. `value` is there if it cannot be read.
-    pub(super) fn note(&mut self, place: Place, value: Option<&[u8]>) {
-        match place {
-            Place::Listener(id) => mark(&mut self.listeners, id, value.is_some()),
-            Place::Balancer(id) | Place::Pool(id) | Place::Certificate(id) => {
+    /// Marks a changed record as unreadable if `value` is `Some`, and clears the mark otherwise.
+    pub(super) fn update(&mut self, parsed_key: ParsedKey, value: Option<&[u8]>) {
+        match parsed_key {
+            ParsedKey::Listener(id) => mark(&mut self.listeners, id, value.is_some()),
+            ParsedKey::Balancer(id) | ParsedKey::Pool(id) | ParsedKey::Certificate(id) => {
                 mark(&mut self.others, id, value.is_some());
             }
-            Place::Member(pool, address) => self.note_member(pool, address, value),
-            Place::AddressPools => self.address_pools = value.is_some(),
+            ParsedKey::Member(pool, address) => self.update_member(pool, address, value),
+            ParsedKey::AddressPools => self.address_pools = value.is_some(),
         }
     }
 
-    fn note_member(&mut self, pool: Uuid, address: SocketAddr, value: Option<&[u8]>) {
+    fn update_member(&mut self, pool: Uuid, address: SocketAddr, value: Option<&[u8]>) {
         if let Some(value) = value {
-            let id = serde_json::from_slice::<Named>(value).map(|named| named.record.id);
+            let id = serde_json::from_slice::<MemberEnvelope>(value).map(|envelope| envelope.record.id);
             self.members.entry(pool).or_default().insert(address, id.unwrap_or_default());
         } else if let Some(members) = self.members.get_mut(&pool) {
             members.remove(&address);
@@ -90,8 +91,8 @@ impl UnreadableRecords {
     }
 }
 
-fn mark(ids: &mut BTreeSet<Uuid>, id: Uuid, is_unread: bool) {
-    if is_unread {
+fn mark(ids: &mut BTreeSet<Uuid>, id: Uuid, is_unreadable: bool) {
+    if is_unreadable {
         ids.insert(id);
     } else {
         ids.remove(&id);

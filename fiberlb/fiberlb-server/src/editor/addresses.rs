@@ -1,4 +1,4 @@
-//! Address pools, and who gets an address of one.
+//! Address pools, and the allocation of their addresses to load balancers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +21,7 @@ use crate::{
     spec::{Invalid, quoted},
 };
 
-/// Why there is no address, or an address pool stays as it is.
+/// An error from allocating an address or changing an address pool.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AddressError {
     #[error("there is no address pool {0}")]
@@ -29,7 +29,7 @@ pub(crate) enum AddressError {
     #[error("vip_address: another load balancer has {0}")]
     Taken(IpAddr),
     #[error("address pool {0} has no address left")]
-    NoneLeft(String),
+    Exhausted(String),
     #[error("address pool {0} already exists")]
     Exists(String),
     #[error("the range overlaps address pool {0}")]
@@ -39,30 +39,32 @@ pub(crate) enum AddressError {
 }
 
 impl Transaction<'_, '_> {
-    /// Gives a new load balancer the address that it wants, or one of a pool. Nobody else gets it: the commit fails if it was taken meanwhile.
-    pub(super) async fn reserve(
+    /// Allocates the requested address, or a free one from the spec's pool, to a new load balancer. The
+    /// commit fails if the address is taken concurrently.
+    pub(super) async fn reserve_address(
         &mut self,
         balancer: Uuid,
-        wanted: Option<IpAddr>,
+        requested: Option<IpAddr>,
         spec: &LoadBalancerSpec,
     ) -> Result<Option<IpAddr>, EditError> {
         let pool = spec.address_pool.as_str();
-        if wanted.is_none() && pool.is_empty() {
+        if requested.is_none() && pool.is_empty() {
             return Ok(None);
         }
         let (version, pools): (_, AddressPools) =
             self.records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
-        let (name, address) = match wanted {
+        let (name, address) = match requested {
             Some(_) if !pool.is_empty() => {
                 return Err(
                     Invalid::new("address_pool", quoted(pool), "no value together with vip_address").into()
                 );
             }
-            Some(address) => match pools.of(address) {
+            Some(address) => match pools.containing(address) {
                 None => {
-                    // Who makes a pool at the same time is to find out, and look again for addresses that are in use.
+                    // Rewrite the record so that a concurrent pool creation conflicts, and scans again for
+                    // addresses in use.
                     self.records.replace(keys::ADDRESS_POOLS.to_owned(), version, &pools)?;
-                    return Ok(wanted);
+                    return Ok(requested);
                 }
                 Some((name, _)) => {
                     let key = keys::address(name, address);
@@ -72,34 +74,38 @@ impl Transaction<'_, '_> {
                         }
                         record.others.insert(balancer, self.project.to_owned());
                         self.records.replace(key, version, &record)?;
-                        return Ok(wanted);
+                        return Ok(requested);
                     }
                     (name, address)
                 }
             },
             None => {
-                let found = pools.pools.get(pool).ok_or_else(|| AddressError::NoPool(quoted(pool)))?;
-                (pool, free(self.records.store(), pool, found).await?)
+                let range = pools.pools.get(pool).ok_or_else(|| AddressError::NoPool(quoted(pool)))?;
+                (pool, first_free_address(self.records.store(), pool, range).await?)
             }
         };
-        self.records.keep(keys::ADDRESS_POOLS.to_owned(), version);
+        self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
         Box::pin(self.check_address_budget(&pools, address)).await?;
         self.records.create(keys::address(name, address), &AddressRecord::new(self.project, balancer))?;
         Ok(Some(address))
     }
 
-    /// Takes its address from a load balancer that goes.
-    pub(super) async fn release(&mut self, balancer: Uuid, address: Option<IpAddr>) -> Result<(), EditError> {
+    /// Releases the address of a load balancer that is being deleted.
+    pub(super) async fn release_address(
+        &mut self,
+        balancer: Uuid,
+        address: Option<IpAddr>,
+    ) -> Result<(), EditError> {
         let Some(address) = address else { return Ok(()) };
         let (version, pools) = address_pools(self.records.store()).await?;
-        // Who makes a pool at the same time would keep the address for this one.
-        self.records.keep(keys::ADDRESS_POOLS.to_owned(), version);
-        let Some((name, _)) = pools.of(address) else { return Ok(()) };
+        // Conflict with a concurrent pool creation, which would reserve the address for this load balancer.
+        self.records.require_unchanged(keys::ADDRESS_POOLS.to_owned(), version);
+        let Some((name, _)) = pools.containing(address) else { return Ok(()) };
         let key = keys::address(name, address);
-        let found: Option<(Version, AddressRecord)> = self.records.read(&key).await?;
-        let Some((version, record)) = found else { return Ok(()) };
+        let stored: Option<(Version, AddressRecord)> = self.records.read(&key).await?;
+        let Some((version, record)) = stored else { return Ok(()) };
         match record.without(balancer) {
-            Some(left) => self.records.replace(key, version, &left)?,
+            Some(remaining) => self.records.replace(key, version, &remaining)?,
             None => self.records.delete(key, version),
         }
         Ok(())
@@ -114,102 +120,111 @@ async fn address_pools(store: &ServiceStore) -> Result<(Version, AddressPools), 
     Ok(read(store, keys::ADDRESS_POOLS).await?.unwrap_or_default())
 }
 
-/// The first address of a pool that no load balancer has.
-async fn free(store: &ServiceStore, name: &str, pool: &AddressPool) -> Result<IpAddr, EditError> {
-    let (prefix, mut taken, mut token) = (keys::addresses(name), BTreeSet::new(), None);
+async fn first_free_address(
+    store: &ServiceStore,
+    name: &str,
+    pool: &AddressPool,
+) -> Result<IpAddr, EditError> {
+    let prefix = keys::addresses(name);
+    let mut taken = BTreeSet::new();
+    let mut token = None;
     loop {
         let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
-        taken.extend(records.iter().filter_map(|found| found.key[prefix.len()..].parse::<IpAddr>().ok()));
+        taken.extend(records.iter().filter_map(|stored| stored.key[prefix.len()..].parse::<IpAddr>().ok()));
         token = next;
         if token.is_none() {
             break;
         }
     }
-    let found = pool.addresses().find(|address| !taken.contains(address));
-    found.ok_or_else(|| AddressError::NoneLeft(name.to_owned()).into())
+    let free_address = pool.addresses().find(|address| !taken.contains(address));
+    free_address.ok_or_else(|| AddressError::Exhausted(name.to_owned()).into())
 }
 
-/// Makes the addresses of a new pool belong to the load balancers that have them already, as long as those are there.
-async fn adopt(
+/// Reserves addresses of a new pool for the load balancers that already use them. The commit fails if one of
+/// those load balancers changes.
+async fn adopt_existing_addresses(
     name: &str,
     pool: &AddressPool,
     records: &mut photon_records::Transaction<'_>,
 ) -> Result<(), EditError> {
-    let (prefix, mut token) = (keys::all(Kind::Balancer, None), None);
-    let (mut balancers, mut adopted) = (Vec::new(), BTreeMap::<IpAddr, AddressRecord>::new());
+    let prefix = keys::all(Kind::Balancer, None);
+    let mut token = None;
+    let mut balancers = Vec::new();
+    let mut adopted = BTreeMap::<IpAddr, AddressRecord>::new();
     loop {
-        let Page { records: found, next, .. } = records.store().scan(&prefix, 0, token.as_ref()).await?;
-        for found in found {
-            let address = found.decode::<BalancerRecord>()?.address.filter(|address| pool.contains(*address));
-            let Some((address, id)) = address.zip(keys::id_of(&found.key)) else { continue };
-            let project = keys::project_of(&found.key).to_owned();
+        let Page { records: page, next, .. } = records.store().scan(&prefix, 0, token.as_ref()).await?;
+        for stored in page {
+            let address =
+                stored.decode::<BalancerRecord>()?.address.filter(|address| pool.contains(*address));
+            let Some((address, id)) = address.zip(keys::id_of(&stored.key)) else { continue };
+            let project = keys::project_of(&stored.key).to_owned();
             let record = AddressRecord::new(&project, id);
             let share = |taken: &mut AddressRecord| drop(taken.others.insert(id, project));
             adopted.entry(address).and_modify(share).or_insert(record);
-            balancers.push((found.key, found.version));
+            balancers.push((stored.key, stored.version));
         }
         token = next;
         if token.is_none() {
             break;
         }
     }
-    // The pools themselves are compared and written as well.
-    if !records.has_room_for(balancers.len() + adopted.len() + 2) {
+    // Two more operations compare and write the record of all address pools.
+    if !records.has_capacity_for(balancers.len() + adopted.len() + 2) {
         let accepted = "a smaller range: too many load balancers already use this one";
         return Err(Invalid::new("last_address", pool.last, accepted).into());
     }
     for (key, version) in balancers {
-        records.keep(key, version);
+        records.require_unchanged(key, version);
     }
     for (address, record) in adopted {
-        records.put_along(keys::address(name, address), &record)?;
+        records.put_unchecked(keys::address(name, address), &record)?;
     }
     Ok(())
 }
 
-/// What else a change of the address pools depends on.
+/// An additional condition of a change to the address pools.
 #[derive(Debug, Clone, Copy)]
-enum Terms<'a> {
-    Nothing,
-    /// This pool is new, and load balancers keep the addresses of it that they have.
+enum Precondition<'a> {
+    Unconditional,
+    /// The pool is new, and load balancers that already use its addresses keep them.
     New(&'a str, &'a AddressPool),
-    /// Nobody has an address of this pool.
+    /// No load balancer has an address from this pool.
     Unused(&'a str),
 }
 
-impl Terms<'_> {
-    /// Has the commit fail if they do not hold any more.
-    async fn agree(self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
+impl Precondition<'_> {
+    /// Checks the condition, and makes the commit fail if it no longer holds.
+    async fn enforce(self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
         match self {
-            Self::Nothing => {}
-            Self::New(name, pool) => adopt(name, pool, records).await?,
+            Self::Unconditional => {}
+            Self::New(name, pool) => adopt_existing_addresses(name, pool, records).await?,
             Self::Unused(name) => {
                 let prefix = keys::addresses(name);
                 if let Some(user) = records.store().scan(&prefix, 1, None).await?.records.first() {
                     return Err(AddressError::InUse { user: user.decode::<AddressRecord>()?.balancer }.into());
                 }
-                records.keep_empty(prefix);
+                records.require_empty_prefix(prefix);
             }
         }
         Ok(())
     }
 }
 
-/// Changes the address pools on these terms.
+/// Applies `change` to the address pools if the precondition holds.
 struct EditAddressPools<'a> {
     change: &'a (dyn Fn(&mut AddressPools) -> Result<(), AddressError> + Sync),
-    terms: Terms<'a>,
+    precondition: Precondition<'a>,
 }
 
 impl Change for EditAddressPools<'_> {
-    type Made = ();
+    type Output = ();
     type Error = EditError;
 
     async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<(), EditError> {
         let (version, mut pools): (_, AddressPools) =
             records.read(keys::ADDRESS_POOLS).await?.unwrap_or_default();
         (self.change)(&mut pools)?;
-        self.terms.agree(records).await?;
+        self.precondition.enforce(records).await?;
         Ok(records.replace(keys::ADDRESS_POOLS.to_owned(), version, &pools)?)
     }
 }
@@ -236,7 +251,11 @@ impl Editor {
             pools.pools.insert(name.to_owned(), pool.clone());
             Ok(())
         };
-        self.edit_address_pools(EditAddressPools { change: &add, terms: Terms::New(name, pool) }).await
+        self.edit_address_pools(EditAddressPools {
+            change: &add,
+            precondition: Precondition::New(name, pool),
+        })
+        .await
     }
 
     /// Changes an address pool.
@@ -246,19 +265,27 @@ impl Editor {
         change: impl Fn(&mut AddressPool) + Sync,
     ) -> Result<Version, EditError> {
         let change = |pools: &mut AddressPools| {
-            let found = pools.pools.get_mut(name);
-            found.map(&change).ok_or_else(|| AddressError::NoPool(quoted(name)))
+            let pool = pools.pools.get_mut(name);
+            pool.map(&change).ok_or_else(|| AddressError::NoPool(quoted(name)))
         };
-        self.edit_address_pools(EditAddressPools { change: &change, terms: Terms::Nothing }).await
+        self.edit_address_pools(EditAddressPools {
+            change: &change,
+            precondition: Precondition::Unconditional,
+        })
+        .await
     }
 
-    /// Deletes an address pool, unless a load balancer has an address of it.
+    /// Deletes an address pool, unless one of its addresses is allocated.
     pub(crate) async fn delete_address_pool(&self, name: &str) -> Result<Version, EditError> {
         let delete = |pools: &mut AddressPools| {
             let deleted = pools.pools.remove(name);
             deleted.map(drop).ok_or_else(|| AddressError::NoPool(quoted(name)))
         };
-        self.edit_address_pools(EditAddressPools { change: &delete, terms: Terms::Unused(name) }).await
+        self.edit_address_pools(EditAddressPools {
+            change: &delete,
+            precondition: Precondition::Unused(name),
+        })
+        .await
     }
 
     async fn edit_address_pools(&self, change: EditAddressPools<'_>) -> Result<Version, EditError> {
@@ -282,13 +309,14 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// Each editor is another process.
+    /// The two editors simulate separate processes.
     #[tokio::test(flavor = "multi_thread")]
-    async fn pool_knows_of_addresses_that_are_given_and_taken_back_while_it_is_made() {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+    async fn pool_creation_sees_concurrent_allocation_and_release() {
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
-        let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
+        let balancer_editor = Editor::new(store.clone(), Vec::new());
+        let pool_editor = Editor::new(store.clone(), Vec::new());
         let ada = Author { name: "ada".to_owned(), is_operator: true };
         let address: IpAddr = "10.0.0.200".parse().unwrap();
         let pool = AddressPool {
@@ -300,24 +328,25 @@ mod tests {
             stamp: Stamp::default(),
         };
         let spec = LoadBalancerSpec { vip_address: Some(address.to_string()), ..LoadBalancerSpec::default() };
-        let (create, key) = (CreateBalancer { spec: &spec }, keys::address("office", address));
+        let create = CreateBalancer { spec: &spec };
+        let key = keys::address("office", address);
         for round in 0..20 {
-            let created = one.edit("shop", &ada, &create);
-            let (created, made) = tokio::join!(created, other.add_address_pool("office", &pool));
-            made.unwrap();
+            let created = balancer_editor.edit("shop", &ada, &create);
+            let (created, pool_added) = tokio::join!(created, pool_editor.add_address_pool("office", &pool));
+            pool_added.unwrap();
             let ((id, _), _) = created.unwrap();
             let record = store.get(&key, Version::ABSENT).await.unwrap().unwrap();
             assert_eq!(record.decode::<AddressRecord>().unwrap().balancer, id, "{round}");
             let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
-            one.edit("shop", &ada, &delete).await.unwrap();
-            other.delete_address_pool("office").await.unwrap();
+            balancer_editor.edit("shop", &ada, &delete).await.unwrap();
+            pool_editor.delete_address_pool("office").await.unwrap();
 
-            let ((id, _), _) = one.edit("shop", &ada, &create).await.unwrap();
+            let ((id, _), _) = balancer_editor.edit("shop", &ada, &create).await.unwrap();
             let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
-            let deleted = one.edit("shop", &ada, &delete);
-            let (deleted, made) = tokio::join!(deleted, other.add_address_pool("office", &pool));
-            assert!(deleted.unwrap().0 && made.is_ok(), "{round}");
-            other.delete_address_pool("office").await.unwrap();
+            let deleted = balancer_editor.edit("shop", &ada, &delete);
+            let (deleted, pool_added) = tokio::join!(deleted, pool_editor.add_address_pool("office", &pool));
+            assert!(deleted.unwrap().0 && pool_added.is_ok(), "{round}");
+            pool_editor.delete_address_pool("office").await.unwrap();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of load balancers.
+//! Creates, updates and deletes load balancers.
 
 use std::collections::BTreeMap;
 
@@ -24,74 +24,79 @@ pub(crate) struct CreateBalancer<'a> {
     pub(crate) spec: &'a LoadBalancerSpec,
 }
 
-/// A new load balancer, and what has come with it.
+/// A new load balancer, and the ids of the listeners and certificates created with it.
 #[derive(Debug)]
-pub(crate) struct Founded {
+pub(crate) struct CreatedBalancer {
     pub(crate) record: BalancerRecord,
     pub(crate) listeners: Vec<Uuid>,
     pub(crate) certificates: Vec<Uuid>,
 }
 
 impl Change for CreateBalancer<'_> {
-    type Made = (Uuid, Founded);
+    type Output = (Uuid, CreatedBalancer);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (id, mut record) = match transaction.in_subnet(self.spec).await? {
-            Some(placed) => placed,
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let (id, mut record) = match transaction.create_vip_in_subnet(self.spec).await? {
+            Some(balancer) => balancer,
             None => {
-                let (id, record) = (Uuid::now_v7(), spec::balancer(self.spec, None, transaction.reach)?);
-                (
-                    id,
-                    BalancerRecord {
-                        address: transaction.reserve(id, record.address, self.spec).await?,
-                        ..record
-                    },
-                )
+                let id = Uuid::now_v7();
+                let record = spec::balancer(self.spec, None, transaction.permissions)?;
+                let address = transaction.reserve_address(id, record.address, self.spec).await?;
+                (id, BalancerRecord { address, ..record })
             }
         };
         record.stamp = transaction.stamp();
         record.dns_name =
-            transaction.cloud.dns.check(self.spec.dns_name(), transaction.reach.is_operator).await?;
+            transaction.cloud.dns.check(self.spec.dns_name(), transaction.permissions.is_operator).await?;
         if !record.dns_name.is_empty() {
             transaction.name_users.push((Kind::Balancer, id));
         }
-        transaction.held.gain(Kind::Balancer, 1)?;
+        transaction.usage.allocate(Kind::Balancer, 1)?;
         transaction.rename(Kind::Balancer, id, "", &record.name).await?;
         transaction.records.create(keys::object(Kind::Balancer, transaction.project, id), &record)?;
-        let (mut listeners, mut certificates) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut certificates = Vec::new();
         for (index, spec) in self.spec.certificates.iter().enumerate() {
-            let made = transaction.add_certificate(spec).await;
-            certificates.push(made.map_err(|error| error.within("certificates", index))?.0);
+            let result = transaction.add_certificate(spec).await;
+            let (certificate, _) = result.map_err(|error| error.within("certificates", index))?;
+            certificates.push(certificate);
         }
         let mut pools = BTreeMap::new();
         for (index, spec) in self.spec.pools.iter().enumerate() {
-            let made = transaction.add_pool(id, spec).await;
-            let (pool, record) = made.map_err(|error| error.within("pools", index))?;
+            let result = transaction.add_pool(id, spec).await;
+            let (pool, record) = result.map_err(|error| error.within("pools", index))?;
             pools.insert(record.name, (pool, record.protocol));
         }
         for (index, spec) in self.spec.listeners.iter().enumerate() {
             let within = |error: EditError| error.within("listeners", index);
-            let named = spec.default_pool.as_deref().filter(|name| !name.is_empty());
-            let pool = named.map(|name| pools.get(name).copied().ok_or_else(|| without(name)));
+            let pool_name = spec.default_pool.as_deref().filter(|name| !name.is_empty());
+            let pool =
+                pool_name.map(|name| pools.get(name).copied().ok_or_else(|| unknown_default_pool(name)));
             let pool = pool.transpose().map_err(within)?;
-            let at = Frontend { balancer: id, address: record.address, pool: pool.map(|(pool, _)| pool) };
-            let (listener, made) = transaction.add_listener(at, spec).await.map_err(within)?;
+            let frontend =
+                Frontend { balancer: id, address: record.address, pool: pool.map(|(pool, _)| pool) };
+            let (listener, listener_record) =
+                transaction.add_listener(frontend, spec).await.map_err(within)?;
             listeners.push(listener);
-            let used = made.pools();
-            for (name, (pool, speaks)) in pools.iter().filter(|(_, (pool, _))| used.contains(pool)) {
-                let field = if made.pool == Some(*pool) { "default_pool" } else { "redirect_pool" };
-                let fits = spec::ensure_fits(field, name, *speaks, made.protocol);
-                fits.map_err(|error| within(error.into()))?;
+            let used_pools = listener_record.pools();
+            for (name, (pool, pool_protocol)) in
+                pools.iter().filter(|(_, (pool, _))| used_pools.contains(pool))
+            {
+                let field =
+                    if listener_record.pool == Some(*pool) { "default_pool" } else { "redirect_pool" };
+                let compatibility =
+                    spec::ensure_compatible(field, name, *pool_protocol, listener_record.protocol);
+                compatibility.map_err(|error| within(error.into()))?;
             }
         }
         for (pool, address, member) in std::mem::take(&mut transaction.new_members) {
             transaction.ensure_no_loop(id, pool, address, &member).await?;
         }
-        Ok((id, Founded { record, listeners, certificates }))
+        Ok((id, CreatedBalancer { record, listeners, certificates }))
     }
 }
 
-fn without(name: &str) -> EditError {
+fn unknown_default_pool(name: &str) -> EditError {
     Invalid::new("default_pool", quoted(name), "the name of a pool in the same request").into()
 }
 
@@ -104,18 +109,18 @@ pub(crate) struct UpdateBalancer<'a> {
 }
 
 impl Change for UpdateBalancer<'_> {
-    type Made = BalancerRecord;
+    type Output = BalancerRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, BalancerRecord) =
-            transaction.expected(Kind::Balancer, self.id, self.expected).await?;
-        let record = spec::balancer(self.spec, Some(before.clone()), transaction.reach)?;
-        let mut record = BalancerRecord { stamp: transaction.restamp(&before.stamp), ..record };
-        if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != before.dns_name) {
-            record.dns_name = transaction.cloud.dns.check(name, transaction.reach.is_operator).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let (version, previous): (_, BalancerRecord) =
+            transaction.object_at_version(Kind::Balancer, self.id, self.expected).await?;
+        let record = spec::balancer(self.spec, Some(previous.clone()), transaction.permissions)?;
+        let mut record = BalancerRecord { stamp: transaction.restamp(&previous.stamp), ..record };
+        if let Some(name) = self.spec.dns_name.as_ref().filter(|name| **name != previous.dns_name) {
+            record.dns_name = transaction.cloud.dns.check(name, transaction.permissions.is_operator).await?;
             transaction.name_users.push((Kind::Balancer, self.id));
         }
-        transaction.rename(Kind::Balancer, self.id, &before.name, &record.name).await?;
+        transaction.rename(Kind::Balancer, self.id, &previous.name, &record.name).await?;
         transaction.records.replace(
             keys::object(Kind::Balancer, transaction.project, self.id),
             version,
@@ -130,30 +135,30 @@ impl Change for UpdateBalancer<'_> {
 pub(crate) struct DeleteBalancer {
     pub(crate) id: Uuid,
     pub(crate) expected: Version,
-    /// With its listeners and pools; otherwise it must have none.
+    /// Whether to delete its listeners and pools too. Otherwise it must have none.
     pub(crate) cascades: bool,
 }
 
 impl Change for DeleteBalancer {
-    /// Whether it is gone. What does not fit into one commit needs another one.
-    type Made = bool;
+    /// True once the load balancer is deleted. False if another commit is needed.
+    type Output = bool;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, BalancerRecord) =
-            transaction.expected(Kind::Balancer, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Balancer, self.id, self.expected).await?;
         if !self.cascades {
             transaction.ensure_unused(Kind::Balancer, self.id).await?;
-        } else if !self.empty(&record, transaction).await? || transaction.is_full() {
-            transaction.held.begin_to_lose(self.id);
+        } else if !self.remove_children(&record, transaction).await? || transaction.is_full() {
+            transaction.usage.begin_deletion(self.id);
             return Ok(false);
         }
         if let Some(alias) = record.vip.and(record.address) {
             transaction.vip.get_or_init(|| self.id);
-            transaction.records.delete_along(keys::alias(alias));
+            transaction.records.delete_unchecked(keys::alias(alias));
         }
-        transaction.release(self.id, record.address).await?;
-        transaction.held.lose(Kind::Balancer, 1);
-        transaction.held.has_lost(self.id);
+        transaction.release_address(self.id, record.address).await?;
+        transaction.usage.release(Kind::Balancer, 1);
+        transaction.usage.finish_deletion(self.id);
         transaction.rename(Kind::Balancer, self.id, &record.name, "").await?;
         transaction.records.delete(keys::object(Kind::Balancer, transaction.project, self.id), version);
         Ok(true)
@@ -161,16 +166,16 @@ impl Change for DeleteBalancer {
 }
 
 impl DeleteBalancer {
-    /// Takes away what the load balancer has: first where it listens, so that no client meets what is left of it. False if that is too much
-    /// for one commit.
-    async fn empty(
+    /// Deletes the listeners and then the pools, so that clients never reach a partly deleted load balancer.
+    /// Returns false if they do not fit in one commit.
+    async fn remove_children(
         &self,
         record: &BalancerRecord,
         transaction: &mut Transaction<'_, '_>,
     ) -> Result<bool, EditError> {
         let [listeners, pools] =
-            transaction.users(Kind::Balancer, self.id, [Kind::Listener, Kind::Pool]).await?;
-        // What is not there any more, somebody else has just deleted. So the commit is refused, and decided again.
+            transaction.dependents(Kind::Balancer, self.id, [Kind::Listener, Kind::Pool]).await?;
+        // A missing child was deleted concurrently. Skip it: the commit will conflict and be retried.
         for id in listeners {
             if transaction.is_full() {
                 return Ok(false);
@@ -187,7 +192,7 @@ impl DeleteBalancer {
             let Some(pool): Option<(Version, PoolRecord)> = transaction.records.read(&key).await? else {
                 continue;
             };
-            transaction.users(Kind::Pool, id, [Kind::Listener]).await?;
+            transaction.dependents(Kind::Pool, id, [Kind::Listener]).await?;
             if !transaction.remove_members(id).await? || transaction.is_full() {
                 return Ok(false);
             }

@@ -1,5 +1,5 @@
 //! Budgets for host names, pool addresses, certificate orders and connections. Only growth is checked, so
-//! existing usage always stays.
+//! existing usage is never revoked.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -20,7 +20,7 @@ use crate::{
 };
 
 const HOST_NAMES_DEFAULT: u64 = 1_000;
-/// FlashDNS protects no more names of one project.
+/// FlashDNS protects at most this many names per project.
 const HOST_NAMES_MAX: u64 = 2_000;
 const ACME_ORDERS_DEFAULT: u64 = 100;
 const DAY_MS: u64 = 24 * 3_600_000;
@@ -29,7 +29,7 @@ const DAY_MS: u64 = 24 * 3_600_000;
 pub(crate) struct SetBudgets<'a>(pub(crate) &'a SetBudgetsRequest);
 
 impl Change for SetBudgets<'_> {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Self(request) = self;
@@ -46,13 +46,13 @@ impl Change for SetBudgets<'_> {
         budgets.host_names_max = request.host_names_max.or(budgets.host_names_max);
         budgets.addresses_max = request.addresses_max.or(budgets.addresses_max);
         budgets.acme_orders_max = request.acme_orders_max.or(budgets.acme_orders_max);
-        transaction.charged = Some((version, budgets));
+        transaction.staged_budgets = Some((version, budgets));
         Ok(())
     }
 }
 
 impl BudgetsRecord {
-    /// Any other day resets the count, so a clock that was ahead blocks no orders.
+    /// Resets the order count if it is from any other day, so a clock that ran ahead cannot block orders.
     fn on_current_day(self) -> Self {
         let acme_unix_day = unix_ms() / DAY_MS;
         let acme_orders = if acme_unix_day == self.acme_unix_day { self.acme_orders } else { 0 };
@@ -72,13 +72,13 @@ fn ensure_within(count: u64, limit: u64, resource: &str, flag: &str) -> Result<(
 
 impl Transaction<'_, '_> {
     async fn budgets(&mut self) -> Result<(Version, BudgetsRecord), StoreError> {
-        match self.charged {
-            Some(charged) => Ok(charged),
+        match self.staged_budgets {
+            Some(staged) => Ok(staged),
             None => Ok(self.records.read(&keys::budgets(self.project)).await?.unwrap_or_default()),
         }
     }
 
-    /// Defaults wait until all nodes are upgraded.
+    /// Returns `limit` once all nodes are upgraded. Until then, default limits do not apply.
     fn default_limit(&self, limit: u64) -> u64 {
         if self.editor.metadata.is_active(&self.held) { limit } else { u64::MAX }
     }
@@ -87,22 +87,19 @@ impl Transaction<'_, '_> {
         let (version, budgets) = self.budgets().await?;
         let mut budgets = budgets.on_current_day();
         budgets.acme_orders += 1;
-        self.charged = Some((version, budgets));
+        self.staged_budgets = Some((version, budgets));
         let limit = budgets.acme_orders_max.unwrap_or_else(|| self.default_limit(ACME_ORDERS_DEFAULT));
         ensure_within(budgets.acme_orders, limit, "certificate orders per day", "--acme-orders")
     }
 
     pub(super) async fn check_name_budget(&mut self, count: u64) -> Result<(), EditError> {
         let (_, budgets) = self.budgets().await?;
-        ensure_within(
-            count,
-            budgets.host_names_max.unwrap_or_else(|| self.default_limit(HOST_NAMES_DEFAULT)),
-            "host names",
-            "--host-names",
-        )
+        let limit = budgets.host_names_max.unwrap_or_else(|| self.default_limit(HOST_NAMES_DEFAULT));
+        ensure_within(count, limit, "host names", "--host-names")
     }
 
-    /// The compare of the project's quota record serializes this with other new load balancers.
+    /// Checks that the project may have one more pool address. Concurrent creations are serialized by the
+    /// version check on the project's quota record.
     pub(super) async fn check_address_budget(
         &mut self,
         pools: &AddressPools,
@@ -111,11 +108,11 @@ impl Transaction<'_, '_> {
         let (_, budgets) = self.budgets().await?;
         let mut addresses = self.editor.pool_addresses(self.project, pools).await?;
         addresses.insert(address);
-        match (budgets.addresses_max, pools.of(address)) {
+        match (budgets.addresses_max, pools.containing(address)) {
             (Some(limit), _) => {
                 ensure_within(addresses.len() as u64, limit, "pool addresses", "--lb-addresses")
             }
-            (None, Some((_, pool))) if !self.reach.is_operator => {
+            (None, Some((_, pool))) if !self.permissions.is_operator => {
                 let count = addresses.range(pool.first..=pool.last).count() as u64;
                 let half = u64::try_from(pool.span() / 2 + 1).unwrap_or(u64::MAX);
                 ensure_within(count, self.default_limit(half), "addresses from this pool", "--lb-addresses")
@@ -133,7 +130,7 @@ impl Editor {
     ) -> Result<BTreeSet<IpAddr>, StoreError> {
         let balancers = self.objects::<BalancerRecord>(Kind::Balancer, project).await?;
         let addresses = balancers.iter().filter_map(|balancer| balancer.record.address);
-        Ok(addresses.filter(|address| pools.of(*address).is_some()).collect())
+        Ok(addresses.filter(|address| pools.containing(*address).is_some()).collect())
     }
 
     pub(crate) async fn budgets(&self, project: &str) -> Result<Budgets, EditError> {

@@ -1,4 +1,4 @@
-//! References from listeners and pools to certificates. They stay for as long as anybody does.
+//! References from listeners and pools to certificates. A referenced certificate cannot be deleted.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use super::{EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{CertificateRecord, PoolProtocol, ShownRecord},
-        tls::{ClientTlsRecord, MemberTlsRecord, Needs, Purpose},
+        records::{CertificateRecord, ListenerTlsRecord, PoolProtocol},
+        tls::{CertificateRefs, ClientTlsRecord, MemberTlsRecord, Purpose},
     },
     spec::{self, Invalid},
 };
 
-fn ensure_for(purpose: Purpose, id: Uuid, record: &CertificateRecord) -> Result<(), Invalid> {
+fn ensure_usable_for(purpose: Purpose, id: Uuid, record: &CertificateRecord) -> Result<(), Invalid> {
     let accepted = match purpose {
-        _ if record.is_for(purpose) => return Ok(()),
-        Purpose::Proof => "a certificate with its private key",
+        _ if record.is_usable_for(purpose) => return Ok(()),
+        Purpose::Identity => "a certificate with its private key",
         Purpose::Ca => "the certificate of a CA",
         Purpose::Crl => "a list of revoked certificates (CRL)",
     };
@@ -27,74 +27,88 @@ fn ensure_for(purpose: Purpose, id: Uuid, record: &CertificateRecord) -> Result<
 }
 
 impl Transaction<'_, '_> {
-    /// The certificate that is named, if one is; an empty name takes away the one from `before`.
-    async fn optional(&self, named: Option<&str>, before: Option<Uuid>) -> Result<Option<Uuid>, EditError> {
-        match named {
-            None => Ok(before),
+    /// Resolves an optional certificate field. `None` keeps `previous`, and an empty name clears it.
+    async fn resolve_optional_certificate(
+        &self,
+        name_or_id: Option<&str>,
+        previous: Option<Uuid>,
+    ) -> Result<Option<Uuid>, EditError> {
+        match name_or_id {
+            None => Ok(previous),
             Some("") => Ok(None),
-            Some(named) => self.certificate(named).await.map(Some),
+            Some(name_or_id) => self.resolve_certificate(name_or_id).await.map(Some),
         }
     }
 
-    /// How clients speak TLS with a listener that has done so as `before`.
+    /// Applies `spec` to a listener's previous TLS settings.
     pub(super) async fn client_tls(
         &self,
         spec: Option<&ListenerTlsSpec>,
-        before: ClientTlsRecord,
+        previous: ClientTlsRecord,
     ) -> Result<ClientTlsRecord, EditError> {
-        let ca = self.optional(spec.and_then(|spec| spec.client_ca.as_deref()), before.ca).await?;
-        let crl = self.optional(spec.and_then(|spec| spec.client_crl.as_deref()), before.crl).await?;
-        Ok(spec::client_tls(spec, ClientTlsRecord { ca, crl, ..before })?)
+        let ca = self
+            .resolve_optional_certificate(spec.and_then(|spec| spec.client_ca.as_deref()), previous.ca)
+            .await?;
+        let crl = self
+            .resolve_optional_certificate(spec.and_then(|spec| spec.client_crl.as_deref()), previous.crl)
+            .await?;
+        Ok(spec::client_tls(spec, ClientTlsRecord { ca, crl, ..previous })?)
     }
 
-    /// The same for the members of a pool.
+    /// Applies `spec` to a pool's previous TLS settings for its members.
     pub(super) async fn member_tls(
         &self,
         spec: Option<&PoolTlsSpec>,
         protocol: PoolProtocol,
-        before: MemberTlsRecord,
+        previous: MemberTlsRecord,
     ) -> Result<MemberTlsRecord, EditError> {
-        let ca = self.optional(spec.and_then(|spec| spec.tls_ca.as_deref()), before.ca).await?;
-        let crl = self.optional(spec.and_then(|spec| spec.tls_crl.as_deref()), before.crl).await?;
-        let own = spec.and_then(|spec| spec.tls_certificate.as_deref());
-        let certificate = self.optional(own, before.certificate).await?;
-        Ok(spec::member_tls(spec, protocol, MemberTlsRecord { ca, crl, certificate, ..before })?)
+        let ca = self
+            .resolve_optional_certificate(spec.and_then(|spec| spec.tls_ca.as_deref()), previous.ca)
+            .await?;
+        let crl = self
+            .resolve_optional_certificate(spec.and_then(|spec| spec.tls_crl.as_deref()), previous.crl)
+            .await?;
+        let client_certificate = spec.and_then(|spec| spec.tls_certificate.as_deref());
+        let certificate = self.resolve_optional_certificate(client_certificate, previous.certificate).await?;
+        Ok(spec::member_tls(spec, protocol, MemberTlsRecord { ca, crl, certificate, ..previous })?)
     }
 
-    /// Notes which certificates a listener needs after the change.
-    pub(super) async fn show(
+    /// Updates a listener's references to certificates.
+    pub(super) async fn update_listener_certificate_refs(
         &mut self,
         listener: Uuid,
-        before: Option<&ShownRecord>,
-        after: Option<&ShownRecord>,
+        previous: Option<&ListenerTlsRecord>,
+        updated: Option<&ListenerTlsRecord>,
     ) -> Result<(), EditError> {
-        let [before, after] = [before, after].map(|shown| shown.map(ShownRecord::needs).unwrap_or_default());
-        self.need((Kind::Listener, listener), &before, &after).await
+        let previous = previous.map(ListenerTlsRecord::certificate_refs).unwrap_or_default();
+        let updated = updated.map(ListenerTlsRecord::certificate_refs).unwrap_or_default();
+        self.update_certificate_refs((Kind::Listener, listener), &previous, &updated).await
     }
 
-    /// Notes which certificates something needs after the change, and makes sure that they will do.
-    pub(super) async fn need(
+    /// Updates a resource's references to certificates, and checks that each new one suits its purpose.
+    pub(super) async fn update_certificate_refs(
         &mut self,
         (kind, user): (Kind, Uuid),
-        before: &Needs,
-        after: &Needs,
+        previous: &CertificateRefs,
+        updated: &CertificateRefs,
     ) -> Result<(), EditError> {
-        for (id, purpose) in after.difference(before) {
+        for (id, purpose) in updated.difference(previous) {
             let key = keys::object(Kind::Certificate, self.project, *id);
-            // It may be one that this change makes.
-            if let Some(made) = self.records.written(&key)? {
-                ensure_for(*purpose, *id, &made)?;
+            // The certificate may be created by this transaction.
+            if let Some(staged) = self.records.written(&key)? {
+                ensure_usable_for(*purpose, *id, &staged)?;
                 continue;
             }
             let (version, record): (Version, CertificateRecord) = self.object(Kind::Certificate, *id).await?;
-            ensure_for(*purpose, *id, &record)?;
-            if !self.records.keeps(&key) {
-                self.records.keep(key, version);
+            ensure_usable_for(*purpose, *id, &record)?;
+            if !self.records.has_version_check(&key) {
+                self.records.require_unchanged(key, version);
             }
         }
-        let ids = |needs: &Needs| needs.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>();
-        let (before, after) = (ids(before), ids(after));
-        after.difference(&before).try_for_each(|id| self.bind(*id, kind, user, true))?;
-        before.difference(&after).try_for_each(|id| self.bind(*id, kind, user, false))
+        let ids = |refs: &CertificateRefs| refs.iter().map(|(id, _)| *id).collect::<BTreeSet<_>>();
+        let previous = ids(previous);
+        let updated = ids(updated);
+        updated.difference(&previous).try_for_each(|id| self.set_dependency(*id, kind, user, true))?;
+        previous.difference(&updated).try_for_each(|id| self.set_dependency(*id, kind, user, false))
     }
 }

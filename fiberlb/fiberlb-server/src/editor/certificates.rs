@@ -1,4 +1,5 @@
-//! Changes of certificates, and which ones listeners show. Who needs which is in [`needs`](super::certificate_refs).
+//! Creates, updates and deletes certificates, and resolves those that a listener serves. References are
+//! tracked in [`certificate_refs`](super::certificate_refs).
 
 use fiberlb_proto::v1::{CertificateSpec, ListenerSpec};
 use metadata_store::Version;
@@ -7,18 +8,18 @@ use uuid::Uuid;
 
 use super::{Change, EditError, transaction::Transaction};
 use crate::{
-    certificates::{Files, Pair, read_chain, trusted},
+    certificates::{Files, Pair, read_chain, updated_trust_record},
     metadata::{
         keys::{self, Kind},
-        records::{CertificateRecord, ListenerProtocol, ListenerRecord, ShownRecord},
+        records::{CertificateRecord, ListenerProtocol, ListenerRecord, ListenerTlsRecord},
     },
     spec::{self, Invalid, quoted},
 };
 
-/// Certificates of a listener beside the default one. An update that replaces all of them fits into one commit.
-pub(super) const BY_HOST_MAX: usize = 250;
-const DEFAULT: &str = "default_certificate";
-const BY_HOST: &str = "sni_certificates";
+/// The limit on a listener's SNI certificates. An update that replaces all of them still fits in one commit.
+pub(super) const SNI_CERTIFICATES_MAX: usize = 250;
+const DEFAULT_FIELD: &str = "default_certificate";
+const SNI_FIELD: &str = "sni_certificates";
 
 /// Creates a certificate.
 #[derive(Debug)]
@@ -27,14 +28,14 @@ pub(crate) struct CreateCertificate<'a> {
 }
 
 impl Change for CreateCertificate<'_> {
-    type Made = (Uuid, CertificateRecord);
+    type Output = (Uuid, CertificateRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         transaction.add_certificate(self.spec).await
     }
 }
 
-/// Changes a certificate. Who shows it, shows the new one.
+/// Updates a certificate. Listeners that reference it serve the new one.
 #[derive(Debug)]
 pub(crate) struct UpdateCertificate<'a> {
     pub(crate) id: Uuid,
@@ -43,29 +44,30 @@ pub(crate) struct UpdateCertificate<'a> {
 }
 
 impl Change for UpdateCertificate<'_> {
-    type Made = CertificateRecord;
+    type Output = CertificateRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, CertificateRecord) =
-            transaction.expected(Kind::Certificate, self.id, self.expected).await?;
-        let mut record = spec::certificate(self.spec, Some(before.clone()))?;
-        record.stamp = transaction.restamp(&before.stamp);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let (version, previous): (_, CertificateRecord) =
+            transaction.object_at_version(Kind::Certificate, self.id, self.expected).await?;
+        let mut record = spec::certificate(self.spec, Some(previous.clone()))?;
+        record.stamp = transaction.restamp(&previous.stamp);
         let files = files(self.spec);
-        if let Some(ordered) = transaction.ordered(self.id, self.spec, &record).await? {
-            record = ordered;
-        } else if let Some(trusted) = trusted(self.spec, &record)? {
-            record = trusted;
+        if let Some(acme_record) = transaction.apply_acme_spec(self.id, self.spec, &record).await? {
+            record = acme_record;
+        } else if let Some(trust_record) = updated_trust_record(self.spec, &record)? {
+            record = trust_record;
         } else if files.certificate.or(files.private_key).is_some() {
-            // If the old key cannot be opened any more, a new one still can take its place.
-            let key = transaction.vault.open(self.id, &before.sealed_key).ok();
-            let known = key.map(|key| Pair { chain: read_chain(&before.chain), key });
-            let pair = Pair::new(files, known, now_unix_s())?;
-            (record.chain, record.sealed_key) = (pair.pem(), transaction.vault.seal(self.id, &pair.key)?);
-            // Who brings a certificate sees to the next one as well.
+            // A new key can replace the old one even if that can no longer be unsealed.
+            let key = transaction.vault.open(self.id, &previous.sealed_key).ok();
+            let previous_pair = key.map(|key| Pair { chain: read_chain(&previous.chain), key });
+            let pair = Pair::new(files, previous_pair, now_unix_s())?;
+            record.chain = pair.pem();
+            record.sealed_key = transaction.vault.seal(self.id, &pair.key)?;
+            // Uploading a certificate turns off ACME renewal.
             record.acme = None;
             transaction.name_users.push((Kind::Certificate, self.id));
         }
-        transaction.rename(Kind::Certificate, self.id, &before.name, &record.name).await?;
+        transaction.rename(Kind::Certificate, self.id, &previous.name, &record.name).await?;
         transaction.records.replace(
             keys::object(Kind::Certificate, transaction.project, self.id),
             version,
@@ -83,13 +85,13 @@ pub(crate) struct DeleteCertificate {
 }
 
 impl Change for DeleteCertificate {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, CertificateRecord) =
-            transaction.expected(Kind::Certificate, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Certificate, self.id, self.expected).await?;
         transaction.ensure_unused(Kind::Certificate, self.id).await?;
-        transaction.held.lose(Kind::Certificate, 1);
+        transaction.usage.release(Kind::Certificate, 1);
         transaction.rename(Kind::Certificate, self.id, &record.name, "").await?;
         transaction.records.delete(keys::object(Kind::Certificate, transaction.project, self.id), version);
         Ok(())
@@ -115,88 +117,89 @@ impl Transaction<'_, '_> {
     ) -> Result<(Uuid, CertificateRecord), EditError> {
         let id = Uuid::now_v7();
         let record = spec::certificate(spec, None)?;
-        if let Some(ordered) = self.ordered(id, spec, &record).await? {
-            return self.keep_certificate(id, ordered).await;
+        if let Some(acme_record) = self.apply_acme_spec(id, spec, &record).await? {
+            return self.insert_certificate(id, acme_record).await;
         }
-        if let Some(trusted) = trusted(spec, &record)? {
-            return self.keep_certificate(id, trusted).await;
+        if let Some(trust_record) = updated_trust_record(spec, &record)? {
+            return self.insert_certificate(id, trust_record).await;
         }
         let pair = Pair::new(files(spec), None, now_unix_s())?;
         let sealed_key = self.vault.seal(id, &pair.key)?;
-        self.keep_certificate(id, CertificateRecord { chain: pair.pem(), sealed_key, ..record }).await
+        self.insert_certificate(id, CertificateRecord { chain: pair.pem(), sealed_key, ..record }).await
     }
 
-    /// Adds a certificate, or a part of one.
-    pub(super) async fn keep_certificate(
+    /// Stores a new record for a certificate or a part of one.
+    pub(super) async fn insert_certificate(
         &mut self,
         id: Uuid,
         record: CertificateRecord,
     ) -> Result<(Uuid, CertificateRecord), EditError> {
         let record = CertificateRecord { stamp: self.stamp(), ..record };
-        self.held.gain(Kind::Certificate, 1)?;
+        self.usage.allocate(Kind::Certificate, 1)?;
         self.rename(Kind::Certificate, id, "", &record.name).await?;
         self.records.create(keys::object(Kind::Certificate, self.project, id), &record)?;
         Ok((id, record))
     }
 
-    /// The certificates that a listener shows by its specification. `listener` has those of before.
-    pub(super) async fn certificates(
+    /// Resolves the certificates that a listener serves. Fields omitted from `spec` keep their values from
+    /// `listener`.
+    pub(super) async fn resolve_listener_certificates(
         &self,
         spec: &ListenerSpec,
         listener: &ListenerRecord,
-    ) -> Result<Option<ShownRecord>, EditError> {
-        let named = spec.default_certificate.as_deref().filter(|named| !named.is_empty());
-        let by_host = spec.sni_certificates.as_ref().map(|names| &names.certificates[..]);
+    ) -> Result<Option<ListenerTlsRecord>, EditError> {
+        let name_or_id = spec.default_certificate.as_deref().filter(|name_or_id| !name_or_id.is_empty());
+        let sni_names = spec.sni_certificates.as_ref().map(|names| &names.certificates[..]);
         if listener.protocol != ListenerProtocol::TerminatedHttps {
-            let needless = named.map(|named| (DEFAULT, named));
-            let needless = needless.or_else(|| Some((BY_HOST, by_host?.first()?.as_str())));
+            let unexpected = name_or_id.map(|name_or_id| (DEFAULT_FIELD, name_or_id));
+            let unexpected = unexpected.or_else(|| Some((SNI_FIELD, sni_names?.first()?.as_str())));
             let accepted = "nothing, unless the protocol is TERMINATED_HTTPS";
-            if let Some(field) = spec.tls.as_ref().and_then(spec::needless_tls) {
+            if let Some(field) = spec.tls.as_ref().and_then(spec::first_https_only_field) {
                 return Err(Invalid::new(field, "a value", accepted).into());
             }
-            return match needless {
-                Some((field, named)) => Err(Invalid::new(field, quoted(named), accepted).into()),
+            return match unexpected {
+                Some((field, name_or_id)) => Err(Invalid::new(field, quoted(name_or_id), accepted).into()),
                 None => Ok(None),
             };
         }
-        let before = listener.certificates.as_ref();
-        let default = match (named, before) {
-            (Some(named), _) => self.certificate(named).await?,
-            (None, Some(before)) if spec.default_certificate.is_none() => before.default,
+        let previous = listener.certificates.as_ref();
+        let default = match (name_or_id, previous) {
+            (Some(name_or_id), _) => self.resolve_certificate(name_or_id).await?,
+            (None, Some(previous)) if spec.default_certificate.is_none() => previous.default,
             _ => {
                 let accepted = "the name or id of a certificate, which HTTPS needs";
-                return Err(Invalid::new(DEFAULT, "nothing", accepted).into());
+                return Err(Invalid::new(DEFAULT_FIELD, "nothing", accepted).into());
             }
         };
-        let tls = before.map(|before| before.tls.clone()).unwrap_or_default();
+        let tls = previous.map(|previous| previous.tls.clone()).unwrap_or_default();
         let tls = self.client_tls(spec.tls.as_ref(), tls).await?;
-        let Some(names) = by_host else {
-            let by_host = before.map(|before| before.by_host.clone()).unwrap_or_default();
-            return Ok(Some(ShownRecord { default, by_host, tls }));
+        let Some(names) = sni_names else {
+            let sni_ids = previous.map(|previous| previous.by_host.clone()).unwrap_or_default();
+            return Ok(Some(ListenerTlsRecord { default, by_host: sni_ids, tls }));
         };
-        if names.len() > BY_HOST_MAX {
+        if names.len() > SNI_CERTIFICATES_MAX {
             let found = format!("a list of {}", names.len());
-            return Err(Invalid::new(BY_HOST, found, format!("at most {BY_HOST_MAX}")).into());
+            return Err(Invalid::new(SNI_FIELD, found, format!("at most {SNI_CERTIFICATES_MAX}")).into());
         }
-        let mut by_host = Vec::with_capacity(names.len());
-        for named in names {
-            let id = self.certificate(named).await?;
-            if id != default && !by_host.contains(&id) {
-                by_host.push(id);
+        let mut sni_ids = Vec::with_capacity(names.len());
+        for name_or_id in names {
+            let id = self.resolve_certificate(name_or_id).await?;
+            if id != default && !sni_ids.contains(&id) {
+                sni_ids.push(id);
             }
         }
-        Ok(Some(ShownRecord { default, by_host, tls }))
+        Ok(Some(ListenerTlsRecord { default, by_host: sni_ids, tls }))
     }
 
-    /// The id of a certificate that is given by id or name, also of one that this change makes.
-    pub(super) async fn certificate(&self, named: &str) -> Result<Uuid, EditError> {
-        if let Ok(id) = named.parse() {
+    /// Resolves a certificate's name or id, including certificates that this transaction creates.
+    pub(super) async fn resolve_certificate(&self, name_or_id: &str) -> Result<Uuid, EditError> {
+        if let Ok(id) = name_or_id.parse() {
             return Ok(id);
         }
-        match self.holders(Kind::Certificate, named).await?[..] {
-            [] => Err(EditError::Missing { kind: Kind::Certificate, named: named.to_owned() }),
+        match self.ids_by_name(Kind::Certificate, name_or_id).await?[..] {
+            [] => Err(EditError::NotFound { kind: Kind::Certificate, named: name_or_id.to_owned() }),
             [id] => Ok(id),
-            _ => Err(EditError::Ambiguous { name: named.to_owned() }),
+            _ => Err(EditError::Ambiguous { name: name_or_id.to_owned() }),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Dependencies between resources, which prevent deleting one that is in use.
 //!
-//! Uses of kinds that only newer processes know are heeded as well, so that an old process leaves nothing behind that hangs on nothing.
+//! Dependents of kinds that only newer releases know also count, so an old process never leaves orphans
+//! behind.
 
 use std::collections::BTreeSet;
 
@@ -14,53 +15,66 @@ use crate::metadata::{
 };
 
 impl Transaction<'_, '_> {
-    /// Notes which pools answer for a listener after the change, so that they stay for as long as it needs them.
-    pub(super) fn bind_pools(
+    /// Updates a listener's references to pools, which protect those pools from deletion.
+    pub(super) fn update_pool_refs(
         &mut self,
         listener: Uuid,
         before: &BTreeSet<Uuid>,
         after: &BTreeSet<Uuid>,
     ) -> Result<(), EditError> {
-        after.difference(before).try_for_each(|pool| self.bind(*pool, Kind::Listener, listener, true))?;
-        before.difference(after).try_for_each(|pool| self.bind(*pool, Kind::Listener, listener, false))
+        after
+            .difference(before)
+            .try_for_each(|pool| self.set_dependency(*pool, Kind::Listener, listener, true))?;
+        before
+            .difference(after)
+            .try_for_each(|pool| self.set_dependency(*pool, Kind::Listener, listener, false))
     }
 
-    /// Notes that something cannot be without something else, or can again.
-    pub(super) fn bind(&mut self, id: Uuid, kind: Kind, user: Uuid, is_bound: bool) -> Result<(), EditError> {
+    /// Adds or removes the record that `user` depends on `id`.
+    pub(super) fn set_dependency(
+        &mut self,
+        id: Uuid,
+        kind: Kind,
+        user: Uuid,
+        is_dependent: bool,
+    ) -> Result<(), EditError> {
         let key = keys::used_by(id, kind, user);
-        match is_bound {
-            true => self.records.put_along(key, &UseRecord {})?,
-            false => self.records.delete_along(key),
+        match is_dependent {
+            true => self.records.put_unchecked(key, &UseRecord {})?,
+            false => self.records.delete_unchecked(key),
         }
         Ok(())
     }
 
-    /// Makes sure that nothing needs what is deleted.
+    /// Fails if any resource depends on `id`, now or at commit time.
     pub(super) async fn ensure_unused(&mut self, kind: Kind, id: Uuid) -> Result<(), EditError> {
         let prefix = keys::uses(id);
-        let found = self.records.store().scan(&prefix, 1, None).await?;
-        if let Some(user) = found.records.first() {
+        let page = self.records.store().scan(&prefix, 1, None).await?;
+        if let Some(user) = page.records.first() {
             return Err(in_use(kind, &user.key));
         }
-        self.records.keep_empty(prefix);
+        self.records.require_empty_prefix(prefix);
         Ok(())
     }
 
-    /// What cannot be without something, by kinds. Any other kind is an error: only a newer process knows how to delete it.
-    pub(super) async fn users<const N: usize>(
+    /// Returns the dependents of a resource for each of `user_kinds`. A dependent of any other kind is an
+    /// error, because only a newer release can delete it.
+    pub(super) async fn dependents<const N: usize>(
         &self,
         kind: Kind,
         id: Uuid,
-        by: [Kind; N],
+        user_kinds: [Kind; N],
     ) -> Result<[Vec<Uuid>; N], EditError> {
-        let (prefix, mut users, mut token) = (keys::uses(id), by.map(|_| Vec::new()), None);
-        let prefixes = by.map(|by| keys::uses_by(id, by));
+        let prefix = keys::uses(id);
+        let mut users = user_kinds.map(|_| Vec::new());
+        let mut token = None;
+        let prefixes = user_kinds.map(|user_kind| keys::uses_by(id, user_kind));
         loop {
             let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for found in records {
-                let of = prefixes.iter().position(|prefix| found.key.starts_with(prefix));
-                let of = of.ok_or_else(|| in_use(kind, &found.key))?;
-                users[of].extend(keys::id_of(&found.key));
+            for record in records {
+                let index = prefixes.iter().position(|prefix| record.key.starts_with(prefix));
+                let index = index.ok_or_else(|| in_use(kind, &record.key))?;
+                users[index].extend(keys::id_of(&record.key));
             }
             token = next;
             if token.is_none() {
@@ -70,8 +84,8 @@ impl Transaction<'_, '_> {
     }
 }
 
-/// By the key that notes a use.
+/// Builds the error from the key of a dependency record.
 fn in_use(kind: Kind, key: &str) -> EditError {
-    let (by, user) = keys::user(key);
+    let (by, user) = keys::parse_dependent(key);
     EditError::InUse { kind, by: by.to_owned(), user: user.to_owned() }
 }

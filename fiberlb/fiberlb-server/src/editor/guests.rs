@@ -8,7 +8,7 @@ use prismnet_proto::v1::MemberQuery;
 use tonic::Code;
 use uuid::Uuid;
 
-use super::{Change, EditError, member_of, transaction::Transaction};
+use super::{Change, EditError, decode_member, transaction::Transaction};
 use crate::{
     cloud::{self, membership},
     metadata::{
@@ -26,41 +26,44 @@ const GROUPS_MAX: usize = 16;
 pub(crate) struct SyncGuests(pub(crate) Uuid);
 
 impl Change for SyncGuests {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.0).await?;
-        transaction.ensure_pool_stays(self.0, &record)?;
-        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.0), version);
+        transaction.ensure_pool_not_deleting(self.0, &record)?;
+        transaction.records.require_unchanged(keys::object(Kind::Pool, transaction.project, self.0), version);
         transaction.sync_guests(self.0, &record.groups).await
     }
 }
 
 impl Transaction<'_, '_> {
-    /// Finds and checks a new member.
+    /// Resolves and validates a new member.
     pub(super) async fn resolve_member(
         &mut self,
         pool: Uuid,
-        wanted: &MemberSpec,
+        requested: &MemberSpec,
     ) -> Result<(SocketAddr, MemberRecord), EditError> {
-        let (mut spec, mut guest) = (wanted.clone(), None);
-        let is_named = [&spec.subnet, &spec.port, &spec.instance].map(|named| !named.is_empty());
-        if [is_named[0] || spec.address.is_some(), is_named[1], is_named[2]].iter().filter(|is| **is).count()
-            > 1
-        {
+        let mut spec = requested.clone();
+        let mut guest = None;
+        let has_subnet = !spec.subnet.is_empty();
+        let has_port = !spec.port.is_empty();
+        let has_instance = !spec.instance.is_empty();
+        let selectors = [has_subnet || spec.address.is_some(), has_port, has_instance];
+        if selectors.iter().filter(|is_set| **is_set).count() > 1 {
             return Err(Invalid::new("address", "more than one", "an address, a port or an instance").into());
         }
         if !spec.instance.is_empty() {
-            let found =
+            let first_port =
                 self.cloud.ports(self.project, &spec.instance, "").await?.instances.into_iter().next();
-            let (port, name) = found.ok_or_else(|| {
+            let (port, name) = first_port.ok_or_else(|| {
                 Invalid::new("instance", quoted(&spec.instance), "an instance that is in a network")
             })?;
-            (spec.port, spec.name) = (port, spec.name.or(Some(name)));
+            spec.port = port;
+            spec.name = spec.name.or(Some(name));
         }
-        let is_implied = !is_named.contains(&true);
+        let is_implied = !(has_subnet || has_port || has_instance);
         if is_implied {
-            spec::member(&spec, None, self.reach)?;
+            spec::member(&spec, None, self.permissions)?;
             spec.subnet = self.implied_subnet(pool, &spec).await?.unwrap_or_default();
         }
         if !is_implied || !spec.subnet.is_empty() {
@@ -70,37 +73,38 @@ impl Transaction<'_, '_> {
                 address: spec.address().to_owned(),
                 ..MemberQuery::default()
             };
-            let found = self.cloud.resolve(self.project, &[query]).await?.pop().unwrap_or_default();
-            if found.error.is_empty() {
-                guest = cloud::guest(&found);
-                (spec.address, spec.name) = (Some(found.address), spec.name.or(Some(found.name)));
-            } else if !(is_implied && found.is_missing) {
-                let code = if found.is_missing { Code::NotFound } else { Code::InvalidArgument };
-                return Err(EditError::Service(code, format!("PrismNET: {}", found.error)));
+            let resolution = self.cloud.resolve(self.project, &[query]).await?.pop().unwrap_or_default();
+            if resolution.error.is_empty() {
+                guest = cloud::guest(&resolution);
+                spec.address = Some(resolution.address);
+                spec.name = spec.name.or(Some(resolution.name));
+            } else if !(is_implied && resolution.is_missing) {
+                let code = if resolution.is_missing { Code::NotFound } else { Code::InvalidArgument };
+                return Err(EditError::Service(code, format!("PrismNET: {}", resolution.error)));
             }
         }
-        let (address, record) = spec::member(&spec, None, self.reach)?;
+        let (address, record) = spec::member(&spec, None, self.permissions)?;
         if guest.is_none() {
             self.ensure_reachable("address", address.ip()).await?;
         }
-        let record = MemberRecord { guest, is_restricted: !self.reach.is_operator, ..record };
+        let record = MemberRecord { guest, is_restricted: !self.permissions.is_operator, ..record };
         self.ensure_monitor_allowed(&spec, &record).await?;
         Ok((address, record))
     }
 
-    /// The subnet that a bare address is in, if it fits there: Octavia's `subnet_id`, or that of the load balancer.
+    /// Returns the subnet to try for a member given only by address: Octavia's `subnet_id`, or else the load
+    /// balancer's subnet.
     async fn implied_subnet(&self, pool: Uuid, spec: &MemberSpec) -> Result<Option<String>, EditError> {
-        let noted = self.noted_subnet(spec.notes.as_ref(), "subnet_id");
-        if noted.is_some() || !self.cloud.has_networks() {
-            return Ok(noted);
+        let from_notes = self.subnet_from_notes(spec.notes.as_ref(), "subnet_id");
+        if from_notes.is_some() || !self.cloud.has_networks() {
+            return Ok(from_notes);
         }
         let Some(pool) = self.current::<PoolRecord>(&keys::object(Kind::Pool, self.project, pool)).await?
         else {
             return Ok(None);
         };
-        let balancer = self
-            .current::<BalancerRecord>(&keys::object(Kind::Balancer, self.project, pool.balancer))
-            .await?;
+        let balancer_key = keys::object(Kind::Balancer, self.project, pool.balancer);
+        let balancer = self.current::<BalancerRecord>(&balancer_key).await?;
         Ok(balancer.and_then(|balancer| balancer.vip).map(|vip| vip.subnet.to_string()))
     }
 
@@ -109,25 +113,27 @@ impl Transaction<'_, '_> {
         spec: &PoolSpec,
         groups: &mut Vec<GroupRecord>,
     ) -> Result<(), EditError> {
-        for gone in &spec.remove_groups {
-            let is_meant = |group: &GroupRecord| {
-                u32::from(group.port) == gone.protocol_port
-                    && (group.name == gone.group || gone.group.parse() == Ok(group.id))
+        for removed in &spec.remove_groups {
+            let is_match = |group: &GroupRecord| {
+                u32::from(group.port) == removed.protocol_port
+                    && (group.name == removed.group || removed.group.parse() == Ok(group.id))
             };
-            let missing = || EditError::Missing {
+            let missing = || EditError::NotFound {
                 kind: Kind::Member,
-                named: format!("group:{}:{}", gone.group, gone.protocol_port),
+                named: format!("group:{}:{}", removed.group, removed.protocol_port),
             };
-            groups.remove(groups.iter().position(is_meant).ok_or_else(missing)?);
+            let index = groups.iter().position(is_match).ok_or_else(missing)?;
+            groups.remove(index);
         }
-        for new in &spec.add_groups {
-            let port = spec::port("protocol_port", new.protocol_port)?;
-            let found = Box::pin(self.cloud.ports(self.project, "", &new.group)).await?;
-            let group = GroupRecord { id: cloud::parse(&found.group_id)?, name: found.group_name, port };
+        for added in &spec.add_groups {
+            let port = spec::port("protocol_port", added.protocol_port)?;
+            let response = Box::pin(self.cloud.ports(self.project, "", &added.group)).await?;
+            let group =
+                GroupRecord { id: cloud::parse(&response.group_id)?, name: response.group_name, port };
             if groups.contains(&group) || groups.len() == GROUPS_MAX {
                 return Err(Invalid::new(
                     "add_groups",
-                    quoted(&new.group),
+                    quoted(&added.group),
                     format!("at most {GROUPS_MAX} groups, each once"),
                 )
                 .into());
@@ -142,12 +148,14 @@ impl Transaction<'_, '_> {
         &self,
         pool: Uuid,
     ) -> Result<(BTreeMap<SocketAddr, MemberRecord>, BTreeMap<SocketAddr, Version>), EditError> {
-        let (mut members, mut versions, mut token) = (BTreeMap::new(), BTreeMap::new(), None);
+        let mut members = BTreeMap::new();
+        let mut versions = BTreeMap::new();
+        let mut token = None;
         loop {
             let Page { records, next, .. } =
                 self.records.store().scan(&keys::members(self.project, pool), 0, token.as_ref()).await?;
-            for found in &records {
-                let (address, version, record) = member_of(found)?;
+            for entry in &records {
+                let (address, version, record) = decode_member(entry)?;
                 members.insert(address, record);
                 versions.insert(address, version);
             }
@@ -158,12 +166,12 @@ impl Transaction<'_, '_> {
         }
     }
 
-    /// Adds, moves and removes the members that follow ports, as far as one commit holds that.
+    /// Adds, moves and removes the members that follow ports, up to the size of one commit.
     pub(super) async fn sync_guests(&mut self, pool: Uuid, groups: &[GroupRecord]) -> Result<(), EditError> {
-        let (before, versions) = self.stored_members(pool).await?;
+        let (current, versions) = self.stored_members(pool).await?;
         let mut changes =
-            Vec::from_iter(membership::changes(self.cloud, self.project, groups, &before).await?);
-        // Removals free the quota for the rest.
+            Vec::from_iter(membership::changes(self.cloud, self.project, groups, &current).await?);
+        // Apply removals first, to free quota for the additions.
         changes.sort_by_key(|(_, member)| member.is_some());
         for (address, member) in changes {
             let key = keys::member(self.project, pool, address);
@@ -176,7 +184,7 @@ impl Transaction<'_, '_> {
                 )?,
                 (Some(member), None) => drop(self.insert_member(pool, address, member)?),
                 (None, version) => {
-                    self.held.lose(Kind::Member, 1);
+                    self.usage.release(Kind::Member, 1);
                     self.records.delete(key, version.copied().unwrap_or_default());
                 }
             }

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::{EditError, Editor, Stored, transaction::Transaction};
 use crate::{
-    certificates::Facts,
+    certificates::CertificateInfo,
     desired_state::DesiredState,
     host_names::{Conflict, HostNames, routed_hosts},
     metadata::{
@@ -23,11 +23,12 @@ use crate::{
 };
 
 fn collect(state: &DesiredState) -> HostNames {
-    let subject_names = |id| state.certificates.get(&id).map(|record| Facts::read(&record.chain).dns_names);
+    let subject_names =
+        |id| state.certificates.get(&id).map(|record| CertificateInfo::from_pem(&record.chain).dns_names);
     HostNames::collect(state, &|id| subject_names(id).unwrap_or_default())
 }
 
-fn refusal(name: &str, conflict: Conflict) -> EditError {
+fn conflict_error(name: &str, conflict: Conflict) -> EditError {
     let message =
         format!("the host name {name} {conflict}; an operator can assign it with `photon dns domain grant`");
     EditError::Service(Code::AlreadyExists, message)
@@ -44,14 +45,14 @@ impl Editor {
     /// Reads the resources that can use host names, of one project or of all.
     async fn name_users(&self, project: Option<&str>) -> Result<DesiredState, StoreError> {
         let mut state = DesiredState::default();
-        for balancer in self.all(&keys::all(Kind::Balancer, project), Stored::read).await? {
+        for balancer in self.scan_all(&keys::all(Kind::Balancer, project), Stored::read).await? {
             state.projects.insert(balancer.id, balancer.project);
             state.balancers.insert(balancer.id, balancer.record);
         }
-        for listener in self.all(&keys::all(Kind::Listener, project), Stored::read).await? {
+        for listener in self.scan_all(&keys::all(Kind::Listener, project), Stored::read).await? {
             state.listeners.insert(listener.id, listener.record);
         }
-        for certificate in self.all(&keys::all(Kind::Certificate, project), Stored::read).await? {
+        for certificate in self.scan_all(&keys::all(Kind::Certificate, project), Stored::read).await? {
             state.projects.insert(certificate.id, certificate.project);
             state.certificates.insert(certificate.id, Arc::new(certificate.record));
         }
@@ -69,7 +70,7 @@ impl Editor {
     async fn claim_hosts(&self, project: &str, mut names: Vec<String>) -> Result<(), EditError> {
         let grants = self.grants().await?;
         if let Some(name) = names.iter().find(|name| grants.conflict(project, name).is_some()) {
-            return Err(refusal(name, Conflict::Granted));
+            return Err(conflict_error(name, Conflict::Granted));
         }
         names.retain(|name| grants.owner(name).is_none());
         if !names.is_empty() {
@@ -100,13 +101,13 @@ impl Transaction<'_, '_> {
     ) {
         let sources = |listener: &ListenerRecord| {
             let certificates: Vec<Uuid> =
-                listener.certificates.iter().flat_map(|shown| shown.all()).collect();
+                listener.certificates.iter().flat_map(|served| served.all()).collect();
             (listener.handling.host_names.clone(), certificates, routed_hosts(listener))
         };
         if before.map(sources).unwrap_or_default() != sources(after) {
             self.name_users.push((Kind::Listener, id));
             self.name_users.push((Kind::Balancer, after.balancer));
-            let certificates = after.certificates.iter().flat_map(|shown| shown.all());
+            let certificates = after.certificates.iter().flat_map(|served| served.all());
             self.name_users.extend(certificates.map(|id| (Kind::Certificate, id)));
         }
     }
@@ -136,10 +137,10 @@ impl Transaction<'_, '_> {
         if added.is_empty() {
             return Ok(());
         }
-        let all = self.editor.host_names(None).await?;
+        let all_names = self.editor.host_names(None).await?;
         for name in &added {
-            if let Some(conflict) = all.conflict(self.project, name) {
-                return Err(refusal(name, conflict));
+            if let Some(conflict) = all_names.conflict(self.project, name) {
+                return Err(conflict_error(name, conflict));
             }
         }
         self.editor.claim_hosts(self.project, added.into_iter().collect()).await

@@ -1,4 +1,5 @@
-//! Members by host name. Each address becomes an ordinary member, and passes the same checks as one that the author had typed.
+//! Members given by host name. Each resolved address becomes an ordinary member, and passes the same checks
+//! as an address that the author entered.
 
 use std::{collections::BTreeSet, mem, net::SocketAddr};
 
@@ -28,14 +29,14 @@ pub(crate) struct SyncHost<'a> {
 
 impl Change for SyncHost<'_> {
     /// Why an address was left out.
-    type Made = Option<Invalid>;
+    type Output = Option<Invalid>;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
         if !record.hosts.contains(self.host) {
             return Ok(None);
         }
-        let refusal = transaction.sync_host(&record, self).await?;
+        let rejection = transaction.sync_host(&record, self).await?;
         // Rewritten, so that a concurrent removal of the host name conflicts and sees the new members.
         if !transaction.new_members.is_empty() {
             transaction.records.replace(
@@ -44,7 +45,7 @@ impl Change for SyncHost<'_> {
                 &record,
             )?;
         }
-        Ok(refusal)
+        Ok(rejection)
     }
 }
 
@@ -68,12 +69,8 @@ impl Transaction<'_, '_> {
         for removed in &spec.remove_hosts {
             let (name, port) = parse("remove_hosts", removed)?;
             let index = hosts.iter().position(|host| host.name == name && host.port == port);
-            hosts.remove(
-                index.ok_or_else(|| EditError::Missing {
-                    kind: Kind::Member,
-                    named: format!("{name}:{port}"),
-                })?,
-            );
+            let missing = || EditError::NotFound { kind: Kind::Member, named: format!("{name}:{port}") };
+            hosts.remove(index.ok_or_else(missing)?);
         }
         for added in &spec.add_hosts {
             let (name, port) = parse("add_hosts", added)?;
@@ -85,22 +82,23 @@ impl Transaction<'_, '_> {
                 )
                 .into());
             }
-            hosts.push(HostRecord { name, port, is_restricted: !self.reach.is_operator });
+            hosts.push(HostRecord { name, port, is_restricted: !self.permissions.is_operator });
         }
         Ok(())
     }
 
-    /// Deletes the members of removed host names and adds those of new ones, which must resolve to permitted addresses only.
+    /// Deletes the members of removed host names and adds those of new ones, which must resolve to permitted
+    /// addresses only.
     pub(super) async fn apply_hosts(
         &mut self,
         pool: Uuid,
         record: &PoolRecord,
-        before: &[HostRecord],
+        previous: &[HostRecord],
     ) -> Result<(), EditError> {
-        for host in before.iter().filter(|host| !record.hosts.contains(host)) {
+        for host in previous.iter().filter(|host| !record.hosts.contains(host)) {
             self.sync_host(record, &SyncHost { pool, host, addresses: BTreeSet::new() }).await?;
         }
-        for host in record.hosts.iter().filter(|host| !before.contains(host)) {
+        for host in record.hosts.iter().filter(|host| !previous.contains(host)) {
             let addresses = resolver::resolve(self.project, host).await.map_err(|error| {
                 Invalid::new(
                     "add_hosts",
@@ -108,8 +106,8 @@ impl Transaction<'_, '_> {
                     format!("a host name that the nodes can resolve ({error})"),
                 )
             })?;
-            if let Some(refusal) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
-                return Err(refusal.into());
+            if let Some(rejection) = self.sync_host(record, &SyncHost { pool, host, addresses }).await? {
+                return Err(rejection.into());
             }
         }
         Ok(())
@@ -120,38 +118,39 @@ impl Transaction<'_, '_> {
         record: &PoolRecord,
         sync: &SyncHost<'_>,
     ) -> Result<Option<Invalid>, EditError> {
-        self.ensure_pool_stays(sync.pool, record)?;
+        self.ensure_pool_not_deleting(sync.pool, record)?;
         let (members, versions) = self.stored_members(sync.pool).await?;
         let owned = || members.iter().filter(|(address, member)| sync.host.owns(**address, member));
         for (address, _) in owned().filter(|(address, _)| !sync.addresses.contains(address)) {
-            self.held.lose(Kind::Member, 1);
+            self.usage.release(Kind::Member, 1);
             self.records.delete(keys::member(self.project, sync.pool, *address), versions[address]);
         }
-        // New addresses inherit settings, so a drained or backup host stays one when it moves.
+        // New addresses inherit the existing members' settings, so a drained or backup host stays so when its
+        // address changes.
         let template =
             owned().map(|(_, member)| member).max_by_key(|member| (member.is_enabled, member.weight));
-        let mut refusal = None;
+        let mut rejection = None;
         for &address in sync.addresses.iter().filter(|address| !members.contains_key(address)) {
             if self.records.writes(&keys::member(self.project, sync.pool, address)) {
                 continue;
             }
             match self.host_member(record, sync, address).await {
-                Ok(new) => {
+                Ok(new_member) => {
                     let member = MemberRecord {
-                        guest: new.guest,
+                        guest: new_member.guest,
                         monitor_address: None,
-                        ..template.cloned().unwrap_or(new)
+                        ..template.cloned().unwrap_or(new_member)
                     };
                     self.insert_member(sync.pool, address, member)?;
                 }
-                Err(EditError::Invalid(invalid)) => refusal = Some(invalid),
+                Err(EditError::Invalid(invalid)) => rejection = Some(invalid),
                 Err(error) => return Err(error),
             }
         }
-        Ok(refusal)
+        Ok(rejection)
     }
 
-    /// Checks an address with the permissions of whoever added the host name.
+    /// Builds the member for an address, checked with the permissions of the user who added the host name.
     async fn host_member(
         &mut self,
         record: &PoolRecord,
@@ -164,9 +163,9 @@ impl Transaction<'_, '_> {
             protocol_port: Some(address.port().into()),
             ..MemberSpec::default()
         };
-        let is_operator = mem::replace(&mut self.reach.is_operator, !sync.host.is_restricted);
+        let is_operator = mem::replace(&mut self.permissions.is_operator, !sync.host.is_restricted);
         let resolved = Box::pin(self.resolve_member(sync.pool, &spec)).await;
-        self.reach.is_operator = is_operator;
+        self.permissions.is_operator = is_operator;
         let (_, member) = resolved?;
         self.ensure_no_loop(record.balancer, sync.pool, address, &member).await?;
         Ok(MemberRecord { host: spec.name, ..member })

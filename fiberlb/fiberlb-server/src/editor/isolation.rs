@@ -1,4 +1,5 @@
-//! Member restrictions: tenants cannot target nodes or other projects, and no load balancer can target itself.
+//! Member restrictions: tenants cannot target nodes or other projects, and no load balancer can target
+//! itself.
 
 use std::{
     collections::BTreeSet,
@@ -15,56 +16,63 @@ use crate::{
     metadata::{
         addresses::{AddressPools, AddressRecord},
         keys::{self, Kind},
-        records::{BalancerRecord, ListenerRecord, MachineRecord, MemberRecord, PortRecord},
+        records::{BalancerRecord, ListenerRecord, MemberRecord, NodeRecord, PortRecord},
     },
     spec::Invalid,
 };
 
 impl Transaction<'_, '_> {
     async fn is_node(&mut self, address: IpAddr) -> Result<bool, EditError> {
-        if self.nodes.is_none() {
+        if self.node_addresses.is_none() {
             let mut nodes: BTreeSet<IpAddr> = photon_addresses::link::node_addresses();
             // A node has this one as soon as any guest there uses NAT.
             nodes.insert(prismnet_proto::hosts::NAT_HOST);
-            let machines = self.records.store().scan(keys::MACHINES, 0, None).await?.records;
+            let records = self.records.store().scan(keys::NODES, 0, None).await?.records;
             nodes.extend(
-                machines
+                records
                     .iter()
-                    .filter_map(|found| found.decode().ok())
-                    .flat_map(|machine: MachineRecord| machine.node_addresses),
+                    .filter_map(|record| record.decode().ok())
+                    .flat_map(|node: NodeRecord| node.node_addresses),
             );
-            self.nodes = Some(nodes);
+            self.node_addresses = Some(nodes);
         }
-        Ok(address.is_loopback() || self.nodes.as_ref().is_some_and(|nodes| nodes.contains(&address)))
+        Ok(address.is_loopback()
+            || self.node_addresses.as_ref().is_some_and(|nodes| nodes.contains(&address)))
     }
 
-    /// Refuses an address outside the subnets that the author may not send to.
+    /// Checks that the author may send traffic to an address that is outside PrismNET's subnets.
     pub(super) async fn ensure_reachable(&mut self, field: &str, address: IpAddr) -> Result<(), EditError> {
-        if self.reach.is_operator {
+        if self.permissions.is_operator {
             return Ok(());
         }
         let pools: AddressPools = self.current(keys::ADDRESS_POOLS).await?.unwrap_or_default();
-        let is_allowed = match pools.of(address) {
+        let is_allowed = match pools.containing(address) {
             Some((pool, _)) => {
-                self.current::<AddressRecord>(&keys::address(pool, address)).await?.is_some_and(|held| {
-                    held.project == self.project && held.others.values().all(|other| other == self.project)
+                let allocation = self.current::<AddressRecord>(&keys::address(pool, address)).await?;
+                allocation.is_some_and(|record| {
+                    record.project == self.project
+                        && record.others.values().all(|other| other == self.project)
                 })
             }
             None if self.is_node(address).await? => false,
             None if self.cloud.has_networks() => {
                 let query = MemberQuery { address: address.to_string(), ..MemberQuery::default() };
-                self.cloud.resolve(self.project, &[query]).await?.iter().all(|found| found.error.is_empty())
+                self.cloud
+                    .resolve(self.project, &[query])
+                    .await?
+                    .iter()
+                    .all(|resolution| resolution.error.is_empty())
             }
             None => true,
         };
-        let refusal = || {
+        let forbidden = || {
             Invalid::new(field, address, "an address that belongs neither to a node nor to another project")
                 .into()
         };
-        is_allowed.then_some(()).ok_or_else(refusal)
+        is_allowed.then_some(()).ok_or_else(forbidden)
     }
 
-    /// The same for where a member is checked, if the change says that.
+    /// Checks that the author may use the member's monitor address, if `spec` sets one.
     pub(super) async fn ensure_monitor_allowed(
         &mut self,
         spec: &MemberSpec,
@@ -81,7 +89,13 @@ impl Transaction<'_, '_> {
             address: address.to_string(),
             ..MemberQuery::default()
         };
-        match self.cloud.resolve(self.project, &[query]).await?.iter().all(|found| found.error.is_empty()) {
+        match self
+            .cloud
+            .resolve(self.project, &[query])
+            .await?
+            .iter()
+            .all(|resolution| resolution.error.is_empty())
+        {
             true => Ok(()),
             false => Err(Invalid::new(
                 "monitor_address",
@@ -92,18 +106,19 @@ impl Transaction<'_, '_> {
         }
     }
 
-    /// Restricts an operator's member when a project member redirects its health checks, which could otherwise reach any port of a node.
+    /// Restricts an operator's member when a project member redirects its health checks, which could
+    /// otherwise reach any port of a node.
     pub(super) async fn restrict_monitor(
         &mut self,
         address: SocketAddr,
-        before: &MemberRecord,
+        previous: &MemberRecord,
         member: &mut MemberRecord,
     ) -> Result<(), EditError> {
-        let target = member.checked_at(address);
-        let is_redirected = target != before.checked_at(address) && target != address;
-        if is_redirected && !self.reach.is_operator && !member.is_restricted && member.guest.is_none() {
+        let target = member.check_address(address);
+        let is_redirected = target != previous.check_address(address) && target != address;
+        if is_redirected && !self.permissions.is_operator && !member.is_restricted && member.guest.is_none() {
             for ip in BTreeSet::from([address.ip(), target.ip()]) {
-                self.reach.send("monitor_address", &ip.to_string())?;
+                self.permissions.parse_member_address("monitor_address", &ip.to_string())?;
                 self.ensure_reachable("monitor_address", ip).await?;
             }
             member.is_restricted = true;
@@ -111,7 +126,8 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Refuses a member that is a listener of its own pool. Longer loops end at the project's share of the connections.
+    /// Rejects a member that is a listener of its own pool. Longer loops are bounded by the project's
+    /// connection limit.
     pub(super) async fn ensure_no_loop(
         &mut self,
         balancer: Uuid,
@@ -119,19 +135,21 @@ impl Transaction<'_, '_> {
         address: SocketAddr,
         member: &MemberRecord,
     ) -> Result<(), EditError> {
-        let Some(own) =
+        let Some(balancer_record) =
             self.current::<BalancerRecord>(&keys::object(Kind::Balancer, self.project, balancer)).await?
         else {
             return Ok(());
         };
-        let is_own = own.vip.map(|vip| vip.subnet) == member.guest.map(|guest| guest.subnet)
-            && match own.client_address() {
-                Some(own) => own == address.ip(),
+        let is_balancer_address = balancer_record.vip.map(|vip| vip.subnet)
+            == member.guest.map(|guest| guest.subnet)
+            && match balancer_record.client_address() {
+                Some(vip) => vip == address.ip(),
                 None => self.is_node(address.ip()).await?,
             };
-        for transport in ["tcp", "udp"].into_iter().filter(|_| is_own) {
-            if let Some(port) =
-                self.current::<PortRecord>(&keys::port(own.address, transport, address.port())).await?
+        for transport in ["tcp", "udp"].into_iter().filter(|_| is_balancer_address) {
+            if let Some(port) = self
+                .current::<PortRecord>(&keys::port(balancer_record.address, transport, address.port()))
+                .await?
                 && let Some(listener) = self
                     .current::<ListenerRecord>(&keys::object(Kind::Listener, self.project, port.listener))
                     .await?

@@ -1,4 +1,4 @@
-//! Changes of members.
+//! Creates, updates and deletes pool members.
 
 use std::net::SocketAddr;
 
@@ -7,8 +7,8 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, Seat,
-    transaction::{Transaction, expect},
+    Change, EditError, MemberSlot,
+    transaction::{Transaction, check_version},
 };
 use crate::{
     metadata::{
@@ -26,18 +26,20 @@ pub(crate) struct CreateMember<'a> {
 }
 
 impl Change for CreateMember<'_> {
-    type Made = (SocketAddr, MemberRecord);
+    type Output = (SocketAddr, MemberRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
-        transaction.ensure_pool_stays(self.pool, &record)?;
-        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.pool), version);
+        transaction.ensure_pool_not_deleting(self.pool, &record)?;
+        transaction
+            .records
+            .require_unchanged(keys::object(Kind::Pool, transaction.project, self.pool), version);
         let balancer = record.balancer;
         let (address, record) = transaction.add_member(self.pool, self.spec).await?;
         transaction.ensure_no_loop(balancer, self.pool, address, &record).await?;
         let key = keys::member(transaction.project, self.pool, address);
         match transaction.records.read::<MemberRecord>(&key).await? {
-            Some(_) => Err(EditError::Seated { address }),
+            Some(_) => Err(EditError::MemberExists { address }),
             None => Ok((address, record)),
         }
     }
@@ -46,23 +48,23 @@ impl Change for CreateMember<'_> {
 /// Changes a member.
 #[derive(Debug)]
 pub(crate) struct UpdateMember<'a> {
-    pub(crate) seat: Seat,
+    pub(crate) slot: MemberSlot,
     pub(crate) spec: &'a MemberSpec,
     pub(crate) expected: Version,
 }
 
 impl Change for UpdateMember<'_> {
-    type Made = MemberRecord;
+    type Output = MemberRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before) = member(transaction, &self.seat, self.expected).await?;
-        let stamp = transaction.restamp(&before.stamp);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let (version, previous) = read_member(transaction, &self.slot, self.expected).await?;
+        let stamp = transaction.restamp(&previous.stamp);
         let (address, mut record) =
-            spec::member(self.spec, Some((self.seat.address, before.clone())), transaction.reach)?;
-        transaction.restrict_monitor(address, &before, &mut record).await?;
+            spec::member(self.spec, Some((self.slot.address, previous.clone())), transaction.permissions)?;
+        transaction.restrict_monitor(address, &previous, &mut record).await?;
         transaction.ensure_monitor_allowed(self.spec, &record).await?;
         let record = MemberRecord { stamp, ..record };
-        let key = keys::member(transaction.project, self.seat.pool, self.seat.address);
+        let key = keys::member(transaction.project, self.slot.pool, self.slot.address);
         transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
@@ -71,17 +73,17 @@ impl Change for UpdateMember<'_> {
 /// Deletes a member.
 #[derive(Debug)]
 pub(crate) struct DeleteMember {
-    pub(crate) seat: Seat,
+    pub(crate) slot: MemberSlot,
     pub(crate) expected: Version,
 }
 
 impl Change for DeleteMember {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (version, record) = member(transaction, &self.seat, self.expected).await?;
+        let (version, record) = read_member(transaction, &self.slot, self.expected).await?;
         if let Some(host) = &record.host {
-            let user = format!("{host}; drain it, or remove {host}:{}", self.seat.address.port());
+            let user = format!("{host}; drain it, or remove {host}:{}", self.slot.address.port());
             return Err(EditError::InUse { kind: Kind::Member, by: "host name".to_owned(), user });
         }
         if let Some(group) = record.guest.and_then(|guest| guest.group) {
@@ -91,23 +93,23 @@ impl Change for DeleteMember {
                 user: format!("{group}; drain it, or remove the group"),
             });
         }
-        transaction.held.lose(Kind::Member, 1);
-        transaction
-            .records
-            .delete(keys::member(transaction.project, self.seat.pool, self.seat.address), version);
+        transaction.usage.release(Kind::Member, 1);
+        let key = keys::member(transaction.project, self.slot.pool, self.slot.address);
+        transaction.records.delete(key, version);
         Ok(())
     }
 }
 
-/// The member of a seat, at the version that is expected.
-async fn member(
+/// Reads a member and checks that it has the expected version.
+async fn read_member(
     transaction: &mut Transaction<'_, '_>,
-    seat: &Seat,
+    slot: &MemberSlot,
     expected: Version,
 ) -> Result<(Version, MemberRecord), EditError> {
-    let found = transaction.records.read(&keys::member(transaction.project, seat.pool, seat.address)).await?;
-    let missing = || EditError::Missing { kind: Kind::Member, named: seat.address.to_string() };
-    let (version, record) = found.ok_or_else(missing)?;
-    expect(expected, version)?;
+    let stored =
+        transaction.records.read(&keys::member(transaction.project, slot.pool, slot.address)).await?;
+    let missing = || EditError::NotFound { kind: Kind::Member, named: slot.address.to_string() };
+    let (version, record) = stored.ok_or_else(missing)?;
+    check_version(expected, version)?;
     Ok((version, record))
 }

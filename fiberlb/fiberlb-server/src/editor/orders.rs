@@ -1,7 +1,7 @@
-//! Changes of certificates that come from a CA: what people ask for, who orders it, and what has come of it.
+//! Changes to ACME certificates: requesting one, claiming its order, and recording the order's progress.
 //!
-//! A process changes an order only while it has the claim. Whoever asks for other hosts, brings a certificate or deletes it takes the claim
-//! away, and the process finds out at its next step.
+//! A process changes an order only while it holds the claim. Changing the hosts, uploading a certificate or
+//! deleting it revokes the claim, which the process notices at its next step.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Author, Change, EditError, Editor, certificates::files, transaction::Transaction};
 use crate::{
-    acme::{Failure, NOBODY_ANSWERS},
+    acme::{Failure, NO_LISTENER_MESSAGE},
     certificates::{Pair, Vault},
     metadata::{
         acme::{AcmeRecord, OrderRecord},
@@ -25,69 +25,71 @@ use crate::{
 
 const FIELD: &str = "acme";
 
-/// Takes an order upon itself.
+/// Claims a due order for this process.
 #[derive(Debug)]
 pub(crate) struct ClaimOrder {
     pub(crate) certificate: Uuid,
     pub(crate) claim: Uuid,
-    /// The time that the record had when the certificate was found due. It may lie too far ahead to count.
-    pub(crate) looked_at_unix_ms: u64,
-    /// Whether anybody could answer the CA. If not, that is noted, and nobody orders.
-    pub(crate) is_answered: bool,
+    /// The record's earliest claim time, as seen when the order was found due. If it is unchanged, the claim
+    /// succeeds even if that time is in the future.
+    pub(crate) observed_due_unix_ms: u64,
+    /// Whether a listener can serve the challenge. If not, an order that needs one is not claimed, and the
+    /// reason is recorded.
+    pub(crate) can_serve_challenge: bool,
 }
 
 impl Change for ClaimOrder {
-    /// What is to be ordered; `None`: nothing, at least not by this process.
-    type Made = Option<CertificateRecord>;
+    /// The certificate to order, or `None` if this process did not get the claim.
+    type Output = Option<CertificateRecord>;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let key = keys::object(Kind::Certificate, transaction.project, self.certificate);
         let Some((version, record)) = transaction.records.read::<CertificateRecord>(&key).await? else {
             return Ok(None);
         };
-        let claimed = |acme: AcmeRecord| acme.claimed(self.claim, self.looked_at_unix_ms, unix_ms());
-        let Some(acme) = record.acme.clone().and_then(claimed) else { return Ok(None) };
-        if self.is_answered || acme.uses_dns() {
+        let try_claim = |acme: AcmeRecord| acme.claimed(self.claim, self.observed_due_unix_ms, unix_ms());
+        let Some(acme) = record.acme.clone().and_then(try_claim) else { return Ok(None) };
+        if self.can_serve_challenge || acme.uses_dns() {
             let record = CertificateRecord { acme: Some(acme), ..record };
             transaction.records.replace(key, version, &record)?;
             return Ok(Some(record));
         }
-        let is_said = record.acme.as_ref().is_some_and(|acme| acme.failure == NOBODY_ANSWERS);
-        if !is_said {
-            let acme = AcmeRecord { failure: NOBODY_ANSWERS.to_owned(), claim: None, ..acme };
+        let is_recorded = record.acme.as_ref().is_some_and(|acme| acme.failure == NO_LISTENER_MESSAGE);
+        if !is_recorded {
+            let acme = AcmeRecord { failure: NO_LISTENER_MESSAGE.to_owned(), claim: None, ..acme };
             transaction.records.replace(key, version, &CertificateRecord { acme: Some(acme), ..record })?;
         }
         Ok(None)
     }
 }
 
-/// How far an order is.
+/// The progress of an order.
 #[derive(Debug)]
-pub(crate) enum Step {
-    /// The CA waits for answers.
-    Asked(OrderRecord),
-    /// The certificate is there.
+pub(crate) enum OrderStep {
+    /// The order is placed, and the CA is waiting for the challenges.
+    Placed(OrderRecord),
+    /// The CA has issued the certificate.
     Issued {
         chain: String,
         sealed_key: String,
         renewal_unix_ms: u64,
     },
     Failed(Failure),
-    /// Somebody else is to go on with it.
-    Left,
+    /// The claim is released, so that another process can continue.
+    Released,
 }
 
-/// Notes how far an order is, for who has its claim.
+/// Records the progress of an order, on behalf of the claim's holder.
 #[derive(Debug)]
-pub(crate) struct NoteOrder {
+pub(crate) struct RecordOrderStep {
     pub(crate) certificate: Uuid,
     pub(crate) claim: Uuid,
-    pub(crate) step: Step,
+    pub(crate) step: OrderStep,
 }
 
-impl Change for NoteOrder {
-    /// Whether the claim was still there. If not, nothing is changed.
-    type Made = bool;
+impl Change for RecordOrderStep {
+    /// Whether the claim was still held. If not, nothing is changed.
+    type Output = bool;
     const IS_MAINTENANCE: bool = true;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
@@ -99,14 +101,15 @@ impl Change for NoteOrder {
             return Ok(false);
         };
         record.acme = Some(match &self.step {
-            Step::Asked(order) => AcmeRecord { order: Some(order.clone()), ..acme },
-            Step::Issued { chain, sealed_key, renewal_unix_ms } => {
+            OrderStep::Placed(order) => AcmeRecord { order: Some(order.clone()), ..acme },
+            OrderStep::Issued { chain, sealed_key, renewal_unix_ms } => {
                 record.stamp = transaction.restamp(&record.stamp);
-                (record.chain, record.sealed_key) = (chain.clone(), sealed_key.clone());
+                record.chain.clone_from(chain);
+                record.sealed_key.clone_from(sealed_key);
                 acme.issued(*renewal_unix_ms)
             }
-            Step::Failed(failure) => acme.failed(failure, unix_ms(), rand::random()),
-            Step::Left => AcmeRecord { claim: None, ..acme },
+            OrderStep::Failed(failure) => acme.failed(failure, unix_ms(), rand::random()),
+            OrderStep::Released => AcmeRecord { claim: None, ..acme },
         });
         transaction.records.replace(key, version, &record)?;
         Ok(true)
@@ -114,46 +117,47 @@ impl Change for NoteOrder {
 }
 
 impl Editor {
-    /// Takes certificates that are to come from a CA. Without it, nobody would order them.
-    pub(crate) fn ordering(self) -> Self {
-        Self { takes_orders: true, ..self }
+    /// Accepts ACME certificates. They are rejected by default, because nothing would order them.
+    pub(crate) fn with_acme(self) -> Self {
+        Self { is_acme_enabled: true, ..self }
     }
 
-    /// What private keys are sealed in.
+    /// Returns the vault that seals private keys.
     pub(crate) fn vault(&self) -> &Vault {
         &self.vault
     }
 
-    /// The listeners of a project that can answer a CA.
-    pub(crate) async fn answering(&self, project: &str) -> Result<BTreeSet<Uuid>, EditError> {
+    /// Returns the listeners of a project that can serve ACME challenges.
+    pub(crate) async fn challenge_listeners(&self, project: &str) -> Result<BTreeSet<Uuid>, EditError> {
         let listeners = self.objects::<ListenerRecord>(Kind::Listener, project).await?;
-        let answering = listeners.into_iter().filter(|listener| listener.record.answers_cas());
-        Ok(answering.map(|listener| listener.id).collect())
+        let eligible = listeners.into_iter().filter(|listener| listener.record.serves_acme_challenges());
+        Ok(eligible.map(|listener| listener.id).collect())
     }
 
-    /// Carries out a change of an order, as nobody in particular.
-    pub(crate) async fn order<C: Change>(
+    /// Commits a change to an order as the system user `acme`.
+    pub(crate) async fn edit_order<C: Change>(
         &self,
         project: &str,
         change: &C,
-    ) -> Result<(C::Made, Version), EditError> {
+    ) -> Result<(C::Output, Version), EditError> {
         let author = Author { name: "acme".to_owned(), is_operator: false };
         self.edit(project, &author, change).await
     }
 }
 
 impl ListenerRecord {
-    /// Whether it can tell a CA that a host is ours.
-    pub(crate) fn answers_cas(&self) -> bool {
+    /// True if the listener can serve TLS-ALPN-01 challenges.
+    pub(crate) fn serves_acme_challenges(&self) -> bool {
         self.is_enabled && self.protocol == ListenerProtocol::TerminatedHttps
     }
 }
 
 impl Transaction<'_, '_> {
-    /// FiberLB writes DNS-01 records with its own credentials, so the author must be allowed to edit the zones.
+    /// FiberLB writes DNS-01 records with its own credentials, so the author must be allowed to edit the
+    /// zones.
     async fn ensure_zones_editable(&self, hosts: &[String]) -> Result<(), Status> {
         for host in hosts {
-            if !self.reach.is_operator {
+            if !self.permissions.is_operator {
                 self.cloud.dns.check_dns01(self.project, host).await?;
             }
             self.cloud.set_acme_challenge(host, "", false).await?;
@@ -161,31 +165,38 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// The record with what is to come from a CA, if a specification has something of that kind. Until it comes, the certificate of before is
-    /// shown, or a placeholder.
-    pub(super) async fn ordered(
+    /// Returns `record` with the ACME request from `spec`, or `None` if `spec` has none. Until the
+    /// certificate is issued, listeners serve the previous one or a placeholder.
+    pub(super) async fn apply_acme_spec(
         &mut self,
         id: Uuid,
         spec: &CertificateSpec,
         record: &CertificateRecord,
     ) -> Result<Option<CertificateRecord>, EditError> {
-        let Some(wanted) = &spec.acme else { return Ok(None) };
-        if !self.takes_orders {
-            return Err(EditError::NoCa);
+        let Some(requested) = &spec.acme else { return Ok(None) };
+        if !self.is_acme_enabled {
+            return Err(EditError::AcmeDisabled);
         }
-        let refuse = |accepted: &str| Err(Invalid::new(FIELD, "a list of hosts", accepted).into());
-        let given = files(spec);
-        if given.certificate.or(given.private_key).or(spec.ca.as_deref()).or(spec.crl.as_deref()).is_some() {
-            return refuse("either ACME or certificate files");
+        let reject = |accepted: &str| Err(Invalid::new(FIELD, "a list of hosts", accepted).into());
+        let uploaded = files(spec);
+        if uploaded
+            .certificate
+            .or(uploaded.private_key)
+            .or(spec.ca.as_deref())
+            .or(spec.crl.as_deref())
+            .is_some()
+        {
+            return reject("either ACME or certificate files");
         }
-        let is_other = record.sealed_key.is_empty() && !(record.chain.is_empty() && record.crl.is_empty());
-        if is_other {
-            return refuse("no value for a CA bundle or CRL");
+        let is_ca_or_crl =
+            record.sealed_key.is_empty() && !(record.chain.is_empty() && record.crl.is_empty());
+        if is_ca_or_crl {
+            return reject("no value for a CA bundle or CRL");
         }
-        let hosts = spec::hosts(&wanted.dns_names)?;
-        let before = record.acme.clone().unwrap_or_default();
-        let mut acme = before.asked(hosts, unix_ms());
-        acme.is_restricted = acme.uses_dns() && !self.reach.is_operator;
+        let hosts = spec::hosts(&requested.dns_names)?;
+        let previous = record.acme.clone().unwrap_or_default();
+        let mut acme = previous.requested(hosts, unix_ms());
+        acme.is_restricted = acme.uses_dns() && !self.permissions.is_operator;
         self.name_users.push((Kind::Certificate, id));
         self.orders.push(acme.hosts.clone());
         Box::pin(self.charge_order()).await?;
@@ -195,9 +206,10 @@ impl Transaction<'_, '_> {
         if !record.chain.is_empty() && !acme.is_placeholder {
             return Ok(Some(CertificateRecord { acme: Some(acme), ..record.clone() }));
         }
-        let made =
+        let placeholder =
             Pair::placeholder(&acme.hosts).map_err(|error| Invalid::new(FIELD, error, "valid host names"))?;
-        let (chain, sealed_key) = (made.pem(), self.vault.seal(id, &made.key)?);
+        let chain = placeholder.pem();
+        let sealed_key = self.vault.seal(id, &placeholder.key)?;
         let acme = Some(AcmeRecord { is_placeholder: true, ..acme });
         Ok(Some(CertificateRecord { chain, sealed_key, acme, ..record.clone() }))
     }

@@ -1,4 +1,4 @@
-//! Changes of pools.
+//! Creates, updates and deletes pools.
 
 use fiberlb_proto::v1::PoolSpec;
 use metadata_store::Version;
@@ -8,16 +8,16 @@ use super::{Change, EditError, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{BalancerRecord, MonitorAbout, MonitorRecord, PoolRecord},
+        records::{BalancerRecord, MonitorCommon, MonitorRecord, PoolRecord},
     },
     spec,
 };
 
-/// Gives a monitor its id, if there was none before.
-pub(super) fn identified(record: PoolRecord, before: Option<&MonitorRecord>) -> PoolRecord {
-    let monitor = record.monitor.map(|monitor| match before {
+/// Assigns an id to the pool's monitor if it is new.
+pub(super) fn with_monitor_id(record: PoolRecord, previous: Option<&MonitorRecord>) -> PoolRecord {
+    let monitor = record.monitor.map(|monitor| match previous {
         Some(_) => monitor,
-        None => MonitorRecord { about: MonitorAbout { id: Uuid::now_v7(), ..monitor.about }, ..monitor },
+        None => MonitorRecord { common: MonitorCommon { id: Uuid::now_v7(), ..monitor.common }, ..monitor },
     });
     PoolRecord { monitor, ..record }
 }
@@ -30,11 +30,13 @@ pub(crate) struct CreatePool<'a> {
 }
 
 impl Change for CreatePool<'_> {
-    type Made = (Uuid, PoolRecord);
+    type Output = (Uuid, PoolRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, _): (_, BalancerRecord) = transaction.object(Kind::Balancer, self.balancer).await?;
-        transaction.records.keep(keys::object(Kind::Balancer, transaction.project, self.balancer), version);
+        transaction
+            .records
+            .require_unchanged(keys::object(Kind::Balancer, transaction.project, self.balancer), version);
         transaction.add_pool(self.balancer, self.spec).await
     }
 }
@@ -48,23 +50,30 @@ pub(crate) struct UpdatePool<'a> {
 }
 
 impl Change for UpdatePool<'_> {
-    type Made = PoolRecord;
+    type Output = PoolRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (version, before): (_, PoolRecord) =
-            transaction.expected(Kind::Pool, self.id, self.expected).await?;
-        let record = identified(spec::pool(self.spec, Some(before.clone()))?, before.monitor.as_ref());
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let (version, previous): (_, PoolRecord) =
+            transaction.object_at_version(Kind::Pool, self.id, self.expected).await?;
+        let record =
+            with_monitor_id(spec::pool(self.spec, Some(previous.clone()))?, previous.monitor.as_ref());
         let tls = transaction.member_tls(self.spec.tls.as_ref(), record.protocol, record.tls.clone()).await?;
-        transaction.need((Kind::Pool, self.id), &before.tls.needs(), &tls.needs()).await?;
-        let mut record = PoolRecord { tls, stamp: transaction.restamp(&before.stamp), ..record };
+        transaction
+            .update_certificate_refs(
+                (Kind::Pool, self.id),
+                &previous.tls.certificate_refs(),
+                &tls.certificate_refs(),
+            )
+            .await?;
+        let mut record = PoolRecord { tls, stamp: transaction.restamp(&previous.stamp), ..record };
         transaction.change_groups(self.spec, &mut record.groups).await?;
-        if record.groups != before.groups {
-            transaction.ensure_pool_stays(self.id, &record)?;
+        if record.groups != previous.groups {
+            transaction.ensure_pool_not_deleting(self.id, &record)?;
             transaction.sync_guests(self.id, &record.groups).await?;
         }
         transaction.change_hosts(self.spec, &mut record.hosts)?;
-        Box::pin(transaction.apply_hosts(self.id, &record, &before.hosts)).await?;
-        transaction.rename(Kind::Pool, self.id, &before.name, &record.name).await?;
+        Box::pin(transaction.apply_hosts(self.id, &record, &previous.hosts)).await?;
+        transaction.rename(Kind::Pool, self.id, &previous.name, &record.name).await?;
         transaction.records.replace(
             keys::object(Kind::Pool, transaction.project, self.id),
             version,
@@ -82,14 +91,15 @@ pub(crate) struct DeletePool {
 }
 
 impl Change for DeletePool {
-    /// Whether it is gone. What does not fit into one commit needs another one.
-    type Made = bool;
+    /// True once the pool is deleted. False if another commit is needed.
+    type Output = bool;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let pool: (Version, PoolRecord) = transaction.expected(Kind::Pool, self.id, self.expected).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let pool: (Version, PoolRecord) =
+            transaction.object_at_version(Kind::Pool, self.id, self.expected).await?;
         transaction.ensure_unused(Kind::Pool, self.id).await?;
         if !transaction.remove_members(self.id).await? || transaction.is_full() {
-            transaction.held.begin_to_lose(self.id);
+            transaction.usage.begin_deletion(self.id);
             return Ok(false);
         }
         transaction.remove_pool(self.id, pool).await?;

@@ -34,16 +34,16 @@ impl Transaction<'_, '_> {
     ) -> Result<(), EditError> {
         let port = listener.port;
         let key = keys::port(address, listener.protocol.transport(), port);
-        let holder = self.records.look::<PortRecord>(&key).await?;
-        let foreign = EditError::PortTaken { port, address, listener: None };
+        let holder = self.records.peek::<PortRecord>(&key).await?;
+        let taken_by_other_project = EditError::PortTaken { port, address, listener: None };
         if !listener.handling.host_names.is_empty() {
             ensure_standard_protocol(listener)?;
             if !is_web_port(port) && holder.as_ref().is_some_and(|(_, holder)| holder.project != self.project)
             {
-                return Err(foreign);
+                return Err(taken_by_other_project);
             }
-            if !self.records.keeps(&key) {
-                self.records.keep(key, holder.map_or(Version::ABSENT, |(version, _)| version));
+            if !self.records.has_version_check(&key) {
+                self.records.require_unchanged(key, holder.map_or(Version::ABSENT, |(version, _)| version));
             }
         } else if self.records.writes(&key) {
             return Err(Invalid::new("protocol_port", port, "a different port for each listener").into());
@@ -51,20 +51,20 @@ impl Transaction<'_, '_> {
             let listener = (holder.project == self.project).then_some(holder.listener);
             return Err(EditError::PortTaken { port, address, listener });
         } else if listener.protocol == ListenerProtocol::Udp {
-            if port == VXLAN_PORT && !self.reach.is_operator {
+            if port == VXLAN_PORT && !self.permissions.is_operator {
                 return Err(
                     Invalid::new("protocol_port", port, "a port that the nodes' tunnels do not use").into()
                 );
             }
         } else if !is_web_port(port) {
             let prefix = keys::shared_port(address, port);
-            let own = format!("{prefix}{}/", self.project);
+            let project_prefix = format!("{prefix}{}/", self.project);
             let sharers = self.records.keys_under(&prefix).await?;
-            if sharers.iter().any(|key| !key.starts_with(&own)) {
-                return Err(foreign);
+            if sharers.iter().any(|key| !key.starts_with(&project_prefix)) {
+                return Err(taken_by_other_project);
             }
             if sharers.is_empty() {
-                self.records.keep_empty(prefix);
+                self.records.require_empty_prefix(prefix);
             }
         }
         let record = PortRecord { project: self.project.to_owned(), listener: id };
@@ -83,7 +83,7 @@ impl Transaction<'_, '_> {
         }
         let (_, balancer) = self.object::<BalancerRecord>(Kind::Balancer, after.balancer).await?;
         self.take_port(balancer.address, after, id).await?;
-        self.records.delete_along(self.port_key(balancer.address, before, id));
+        self.records.delete_unchecked(self.port_key(balancer.address, before, id));
         Ok(())
     }
 }

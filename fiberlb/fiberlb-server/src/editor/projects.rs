@@ -11,7 +11,7 @@ use crate::{
     quota::{DELETION_BLOCKERS, QuotaUsage},
 };
 
-/// Changes how much a project may have. What is `None` stays as it is.
+/// Sets a project's quotas. A limit of `None` is left unchanged.
 #[derive(Debug)]
 pub(crate) struct LimitProject {
     pub(crate) limits: [(Kind, Option<u64>); 5],
@@ -19,34 +19,34 @@ pub(crate) struct LimitProject {
 }
 
 impl Change for LimitProject {
-    type Made = QuotaUsage;
+    type Output = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         for (kind, limit) in self.limits {
             if let Some(limit) = limit {
-                transaction.held.limit(kind, limit);
+                transaction.usage.limit(kind, limit);
             }
         }
         for &(kind, limit) in &self.metadata_limits {
             if let Some(limit) = limit {
-                transaction.held.limit_metadata(kind, limit);
+                transaction.usage.limit_metadata(kind, limit);
             }
         }
-        Ok(transaction.held.clone())
+        Ok(transaction.usage.clone())
     }
 }
 
-/// Closes a project for good. It has nothing then, and never will.
+/// Permanently closes an empty project, so that no resources can be created in it.
 #[derive(Debug)]
 pub(crate) struct CloseProject;
 
 impl Change for CloseProject {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        transaction.held.close(&DELETION_BLOCKERS)?;
+        transaction.usage.close(&DELETION_BLOCKERS)?;
         let key = keys::budgets(transaction.project);
-        if let Some((version, _)) = transaction.records.look::<BudgetsRecord>(&key).await? {
+        if let Some((version, _)) = transaction.records.peek::<BudgetsRecord>(&key).await? {
             transaction.records.delete(key, version);
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Certificates that come in parts, as Barbican's clients store them.
+//! Certificates that are uploaded in parts, as Barbican clients do.
 
 use std::collections::BTreeMap;
 
@@ -12,69 +12,73 @@ use crate::{
     spec::{self, Invalid},
 };
 
-/// What the part with the key is for.
+/// The role of the part that holds the key.
 const PRIVATE_KEY: &str = "private_key";
 
-/// Keeps a certificate with its key, or one of the two, of which [`JoinSecrets`] makes a whole one.
-pub(crate) struct KeepSecret<'a> {
+/// Stores a certificate, a key, both, or a CRL. [`JoinSecrets`] combines separate parts.
+pub(crate) struct StoreSecret<'a> {
     pub(crate) name: &'a str,
     pub(crate) file: &'a [u8],
 }
 
-impl Change for KeepSecret<'_> {
-    type Made = (Uuid, CertificateRecord);
+impl Change for StoreSecret<'_> {
+    type Output = (Uuid, CertificateRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (id, record) = (Uuid::now_v7(), named(self.name)?);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let id = Uuid::now_v7();
+        let record = empty_record(self.name)?;
         let record = match Part::read(self.file, now_unix_s())? {
-            Part::Whole(pair) => {
+            Part::Complete(pair) => {
                 let sealed_key = transaction.vault.seal(id, &pair.key)?;
                 CertificateRecord { chain: pair.pem(), sealed_key, ..record }
             }
             Part::Chain(chain) => CertificateRecord { chain, ..record },
-            Part::Revoked(crl) => CertificateRecord { crl, ..record },
+            Part::Crls(crl) => CertificateRecord { crl, ..record },
             Part::Key(key) => CertificateRecord { sealed_key: transaction.vault.seal(id, &key)?, ..record },
         };
-        transaction.keep_certificate(id, record).await
+        transaction.insert_certificate(id, record).await
     }
 }
 
-/// Makes a certificate of parts that are there. It does not need them afterwards.
+/// Assembles a certificate from stored parts. It copies them, so they can be deleted afterwards.
 #[derive(Debug)]
 pub(crate) struct JoinSecrets<'a> {
     pub(crate) name: &'a str,
-    /// By what they are for: `certificate`, `intermediates` and `private_key`.
+    /// Secret ids by role: `certificate`, `intermediates` and `private_key`.
     pub(crate) parts: &'a BTreeMap<String, Uuid>,
 }
 
 impl Change for JoinSecrets<'_> {
-    type Made = (Uuid, CertificateRecord);
+    type Output = (Uuid, CertificateRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let (mut chain, mut key) = (String::new(), None);
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let mut chain = String::new();
+        let mut key = None;
         for (purpose, part) in self.parts {
-            let (_, found): (_, CertificateRecord) = transaction.object(Kind::Certificate, *part).await?;
+            let (_, secret): (_, CertificateRecord) = transaction.object(Kind::Certificate, *part).await?;
             if purpose != PRIVATE_KEY {
-                chain += &found.chain;
-            } else if found.sealed_key.is_empty() {
+                chain += &secret.chain;
+            } else if secret.sealed_key.is_empty() {
                 let accepted = "a secret with the private key of the certificate";
                 return Err(Invalid::new(PRIVATE_KEY, part, accepted).into());
             } else {
-                key = Some(transaction.vault.open(*part, &found.sealed_key)?);
+                key = Some(transaction.vault.open(*part, &secret.sealed_key)?);
             }
         }
-        let (id, record) = (Uuid::now_v7(), named(self.name)?);
-        let known = key.map(|key| Pair { chain: Vec::new(), key });
+        let id = Uuid::now_v7();
+        let record = empty_record(self.name)?;
+        let key_only = key.map(|key| Pair { chain: Vec::new(), key });
         let files = Files { certificate: Some(chain.as_bytes()), private_key: None };
-        let pair = Pair::new(files, known, now_unix_s())?;
+        let pair = Pair::new(files, key_only, now_unix_s())?;
         let sealed_key = transaction.vault.seal(id, &pair.key)?;
-        let (chain, parts) = (pair.pem(), self.parts.clone());
-        transaction.keep_certificate(id, CertificateRecord { chain, sealed_key, parts, ..record }).await
+        let chain = pair.pem();
+        let parts = self.parts.clone();
+        transaction.insert_certificate(id, CertificateRecord { chain, sealed_key, parts, ..record }).await
     }
 }
 
-/// A record with nothing but its name.
-fn named(name: &str) -> Result<CertificateRecord, Invalid> {
+/// Returns a record with only its name set.
+fn empty_record(name: &str) -> Result<CertificateRecord, Invalid> {
     let spec = CertificateSpec { name: Some(name.to_owned()), ..CertificateSpec::default() };
     spec::certificate(&spec, None)
 }

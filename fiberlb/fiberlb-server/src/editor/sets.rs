@@ -1,4 +1,4 @@
-//! Changes of several things at once, as Octavia's API has them.
+//! Changes to several resources in one commit, as Octavia's API requires.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -6,7 +6,7 @@ use fiberlb_proto::v1::{MemberSpec, PoolSpec};
 use metadata_store::{MetadataStore as _, Page, Version};
 use uuid::Uuid;
 
-use super::{Change, EditError, member_of, transaction::Transaction};
+use super::{Change, EditError, decode_member, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -15,7 +15,7 @@ use crate::{
     spec,
 };
 
-/// Creates a pool that answers at a listener.
+/// Creates a pool and makes it a listener's default pool.
 #[derive(Debug)]
 pub(crate) struct CreateDefaultPool<'a> {
     pub(crate) listener: Uuid,
@@ -23,23 +23,23 @@ pub(crate) struct CreateDefaultPool<'a> {
 }
 
 impl Change for CreateDefaultPool<'_> {
-    type Made = (Uuid, PoolRecord);
+    type Output = (Uuid, PoolRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, listener): (_, ListenerRecord) =
             transaction.object(Kind::Listener, self.listener).await?;
         if let Some(pool) = listener.pool {
-            let (by, user) = (Kind::Pool.word().to_owned(), pool.to_string());
+            let by = Kind::Pool.display_name().to_owned();
+            let user = pool.to_string();
             return Err(EditError::InUse { kind: Kind::Listener, by, user });
         }
         let balancer = listener.balancer;
         let (balancer_version, _): (_, BalancerRecord) = transaction.object(Kind::Balancer, balancer).await?;
-        transaction
-            .records
-            .keep(keys::object(Kind::Balancer, transaction.project, balancer), balancer_version);
+        let balancer_key = keys::object(Kind::Balancer, transaction.project, balancer);
+        transaction.records.require_unchanged(balancer_key, balancer_version);
         let (id, record) = transaction.add_pool(balancer, self.spec).await?;
-        spec::ensure_fits("protocol", &record.name, record.protocol, listener.protocol)?;
-        transaction.bind(id, Kind::Listener, self.listener, true)?;
+        spec::ensure_compatible("protocol", &record.name, record.protocol, listener.protocol)?;
+        transaction.set_dependency(id, Kind::Listener, self.listener, true)?;
         let listener =
             ListenerRecord { pool: Some(id), stamp: transaction.restamp(&listener.stamp), ..listener };
         let key = keys::object(Kind::Listener, transaction.project, self.listener);
@@ -48,24 +48,28 @@ impl Change for CreateDefaultPool<'_> {
     }
 }
 
-/// Takes a pool away from all listeners whose default pool it is, so that it can be deleted. One that a policy has chosen stays.
+/// Detaches a pool from all listeners that use it as their default, so that it can be deleted. Fails if a
+/// policy uses the pool.
 #[derive(Debug)]
 pub(crate) struct DetachPool {
     pub(crate) id: Uuid,
 }
 
 impl Change for DetachPool {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (pool, _): (_, PoolRecord) = transaction.object(Kind::Pool, self.id).await?;
-        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.id), pool);
-        let [listeners] = transaction.users(Kind::Pool, self.id, [Kind::Listener]).await?;
+        let (pool_version, _): (_, PoolRecord) = transaction.object(Kind::Pool, self.id).await?;
+        transaction
+            .records
+            .require_unchanged(keys::object(Kind::Pool, transaction.project, self.id), pool_version);
+        let [listeners] = transaction.dependents(Kind::Pool, self.id, [Kind::Listener]).await?;
         for id in listeners {
             let (version, listener): (_, ListenerRecord) = transaction.object(Kind::Listener, id).await?;
             let mut policies = listener.handling.policies.iter();
             if let Some(policy) = policies.find(|policy| policy.pools().contains(&self.id)) {
-                let (by, user) = ("policy".to_owned(), policy.id.to_string());
+                let by = "policy".to_owned();
+                let user = policy.id.to_string();
                 return Err(EditError::InUse { kind: Kind::Pool, by, user });
             }
             let listener =
@@ -75,77 +79,85 @@ impl Change for DetachPool {
                 version,
                 &listener,
             )?;
-            transaction.bind(self.id, Kind::Listener, id, false)?;
+            transaction.set_dependency(self.id, Kind::Listener, id, false)?;
         }
         Ok(())
     }
 }
 
-/// Gives a pool these members. Those that it has already at their addresses stay, and are changed.
+/// Sets a pool's members. An existing member with the same address is updated in place.
 #[derive(Debug)]
 pub(crate) struct ReplaceMembers<'a> {
     pub(crate) pool: Uuid,
     pub(crate) specs: &'a [MemberSpec],
-    /// The pool keeps its other members.
+    /// Whether to keep members that are not in `specs`.
     pub(crate) is_additive: bool,
 }
 
 impl Change for ReplaceMembers<'_> {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, PoolRecord) = transaction.object(Kind::Pool, self.pool).await?;
-        transaction.ensure_pool_stays(self.pool, &record)?;
-        transaction.records.keep(keys::object(Kind::Pool, transaction.project, self.pool), version);
-        let (wanted, before) = (self.wanted(transaction)?, self.before(transaction).await?);
-        // They go first, so that a full pool can be replaced.
-        let gone = before.iter().filter(|(address, _)| !self.is_additive && !wanted.contains_key(address));
-        for (address, version) in gone {
-            transaction.held.lose(Kind::Member, 1);
+        transaction.ensure_pool_not_deleting(self.pool, &record)?;
+        transaction
+            .records
+            .require_unchanged(keys::object(Kind::Pool, transaction.project, self.pool), version);
+        let desired = self.desired_members(transaction)?;
+        let current = self.current_members(transaction).await?;
+        // Remove members first, so that a pool at its quota can still be replaced.
+        let removed =
+            current.iter().filter(|(address, _)| !self.is_additive && !desired.contains_key(address));
+        for (address, version) in removed {
+            transaction.usage.release(Kind::Member, 1);
             transaction.records.delete(keys::member(transaction.project, self.pool, *address), *version);
         }
-        for (address, index) in wanted {
-            let changed = match before.get(&address) {
+        for (address, index) in desired {
+            let result = match current.get(&address) {
                 Some(version) => self.update(transaction, (address, *version), &self.specs[index]).await,
                 None => transaction.add_member(self.pool, &self.specs[index]).await.map(drop),
             };
-            changed.map_err(|error| error.within("members", index))?;
+            result.map_err(|error| error.within("members", index))?;
         }
         Ok(())
     }
 }
 
 impl ReplaceMembers<'_> {
-    /// Where members are wanted, and which specification is for each.
-    fn wanted(&self, transaction: &Transaction<'_, '_>) -> Result<BTreeMap<SocketAddr, usize>, EditError> {
-        let mut wanted = BTreeMap::new();
+    /// Maps each desired member address to the index of its spec.
+    fn desired_members(
+        &self,
+        transaction: &Transaction<'_, '_>,
+    ) -> Result<BTreeMap<SocketAddr, usize>, EditError> {
+        let mut desired = BTreeMap::new();
         for (index, spec) in self.specs.iter().enumerate() {
-            let read = spec::member(spec, None, transaction.reach);
-            let (address, _) = read.map_err(|invalid| invalid.within("members", index))?;
-            if wanted.insert(address, index).is_some() {
-                return Err(EditError::Seated { address });
+            let parsed = spec::member(spec, None, transaction.permissions);
+            let (address, _) = parsed.map_err(|invalid| invalid.in_list("members", index))?;
+            if desired.insert(address, index).is_some() {
+                return Err(EditError::MemberExists { address });
             }
         }
-        Ok(wanted)
+        Ok(desired)
     }
 
-    /// Where the pool has members now.
-    async fn before(
+    /// Returns the address and version of each existing member.
+    async fn current_members(
         &self,
         transaction: &Transaction<'_, '_>,
     ) -> Result<BTreeMap<SocketAddr, Version>, EditError> {
-        let (prefix, mut before, mut token) =
-            (keys::members(transaction.project, self.pool), BTreeMap::new(), None);
+        let prefix = keys::members(transaction.project, self.pool);
+        let mut current = BTreeMap::new();
+        let mut token = None;
         loop {
             let Page { records, next, .. } =
                 transaction.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for found in &records {
-                let (address, version, _) = member_of(found)?;
-                before.insert(address, version);
+            for record in &records {
+                let (address, version, _) = decode_member(record)?;
+                current.insert(address, version);
             }
             token = next;
             if token.is_none() {
-                return Ok(before);
+                return Ok(current);
             }
         }
     }
@@ -153,23 +165,25 @@ impl ReplaceMembers<'_> {
     async fn update(
         &self,
         transaction: &mut Transaction<'_, '_>,
-        (address, seen): (SocketAddr, Version),
+        (address, listed_version): (SocketAddr, Version),
         spec: &MemberSpec,
     ) -> Result<(), EditError> {
         let key = keys::member(transaction.project, self.pool, address);
-        // Somebody has just deleted it. So the commit is refused, and decided again.
-        let Some((version, before)): Option<(Version, MemberRecord)> = transaction.records.read(&key).await?
+        // If the member was deleted concurrently, require its old version, so that the commit conflicts and
+        // is retried.
+        let Some((version, current)): Option<(Version, MemberRecord)> =
+            transaction.records.read(&key).await?
         else {
-            transaction.records.keep(key, seen);
+            transaction.records.require_unchanged(key, listed_version);
             return Ok(());
         };
-        let (_, mut record) = spec::member(spec, Some((address, before.clone())), transaction.reach)?;
-        if record == before {
+        let (_, mut record) = spec::member(spec, Some((address, current.clone())), transaction.permissions)?;
+        if record == current {
             return Ok(());
         }
-        transaction.restrict_monitor(address, &before, &mut record).await?;
+        transaction.restrict_monitor(address, &current, &mut record).await?;
         transaction.ensure_monitor_allowed(spec, &record).await?;
-        let record = MemberRecord { stamp: transaction.restamp(&before.stamp), ..record };
+        let record = MemberRecord { stamp: transaction.restamp(&current.stamp), ..record };
         Ok(transaction.records.replace(key, version, &record)?)
     }
 }

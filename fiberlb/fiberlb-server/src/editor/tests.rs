@@ -1,4 +1,4 @@
-//! Two processes that change the same at once.
+//! Tests of concurrent changes to the same resources.
 
 use std::time::Duration;
 
@@ -15,130 +15,135 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_left_of_what_one_deletes_while_another_adds_to_it() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn cascade_delete_leaves_no_orphans_despite_concurrent_creates() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
-    // Each has queues of its own, as two processes have.
-    let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
+    // Separate editors have separate queues, like two processes.
+    let editor = Editor::new(store.clone(), Vec::new());
+    let other_editor = Editor::new(store.clone(), Vec::new());
     let ada = Author { name: "ada".to_owned(), is_operator: true };
     let named = |name: &str| Some(name.to_owned());
     let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
-    let whole =
+    let balancer_spec =
         LoadBalancerSpec { name: named("web"), listeners: vec![listener], ..LoadBalancerSpec::default() };
     let member = MemberSpec { address: named("10.0.0.5"), protocol_port: Some(80), ..MemberSpec::default() };
     let pool = PoolSpec { members: vec![member], ..PoolSpec::default() };
     for round in 0..20 {
-        let ((id, _), _) = one.edit("shop", &ada, &CreateBalancer { spec: &whole }).await.unwrap();
-        let deleted = async {
+        let ((id, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &balancer_spec }).await.unwrap();
+        let deletion = async {
             let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
-            one.edit("shop", &ada, &delete).await.unwrap().0
+            editor.edit("shop", &ada, &delete).await.unwrap().0
         };
-        let added = async {
+        let additions = async {
             let mut count = 0;
             while count < 5
-                && other.edit("shop", &ada, &CreatePool { balancer: id, spec: &pool }).await.is_ok()
+                && other_editor.edit("shop", &ada, &CreatePool { balancer: id, spec: &pool }).await.is_ok()
             {
                 count += 1;
             }
         };
-        let (is_gone, ()) = tokio::join!(deleted, added);
-        assert!(is_gone, "{round}");
-        let left = store.scan(keys::PREFIX, 0, None).await.unwrap().records.into_iter();
-        let left: Vec<String> = left.map(|record| record.key).collect();
-        assert_eq!(left, [keys::project("shop")], "{round}");
-        assert_eq!(one.held("shop").await.unwrap(), QuotaUsage::default());
+        let (is_deleted, ()) = tokio::join!(deletion, additions);
+        assert!(is_deleted, "{round}");
+        let remaining = store.scan(keys::PREFIX, 0, None).await.unwrap().records.into_iter();
+        let remaining: Vec<String> = remaining.map(|record| record.key).collect();
+        assert_eq!(remaining, [keys::project("shop")], "{round}");
+        assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_newer_processes_know_is_not_left_behind() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn dependent_of_unknown_kind_blocks_deletion() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
-    let (editor, ada) =
-        (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
+    let editor = Editor::new(store.clone(), Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
     let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
-    let whole = LoadBalancerSpec { listeners: vec![listener], ..LoadBalancerSpec::default() };
-    let ((id, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &whole }).await.unwrap();
+    let balancer_spec = LoadBalancerSpec { listeners: vec![listener], ..LoadBalancerSpec::default() };
+    let ((id, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &balancer_spec }).await.unwrap();
     let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
     let listener = editor.objects::<ListenerRecord>(Kind::Listener, "shop").await.unwrap().remove(0).id;
-    for (used, word) in [(id, "load balancer"), (listener, "listener")] {
-        let policy = format!("{}policies/p", keys::uses(used));
+    for (resource, kind) in [(id, "load balancer"), (listener, "listener")] {
+        let policy = format!("{}policies/p", keys::uses(resource));
         let version = store.create(&policy, "{}".into()).await.unwrap();
-        let refused = editor.edit("shop", &ada, &delete).await.unwrap_err().to_string();
-        assert_eq!(refused, format!("the {word} is in use by policies p"));
+        let error = editor.edit("shop", &ada, &delete).await.unwrap_err().to_string();
+        assert_eq!(error, format!("the {kind} is in use by policies p"));
         store.compare_and_delete(&policy, version).await.unwrap();
     }
     assert!(editor.edit("shop", &ada, &delete).await.unwrap().0);
 }
 
-/// Whoever deletes a pool goes by the project's record, and would leave the new member behind.
+/// A concurrent pool deletion detects changes through the project's record, and would otherwise orphan the
+/// new member.
 #[tokio::test(flavor = "multi_thread")]
-async fn member_in_place_of_another_changes_the_record_of_the_project() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn replacing_a_member_bumps_project_record_version() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
-    let (editor, ada) =
-        (Editor::new(store.clone(), Vec::new()), Author { name: "ada".to_owned(), is_operator: true });
+    let editor = Editor::new(store.clone(), Vec::new());
+    let ada = Author { name: "ada".to_owned(), is_operator: true };
     let member = |address: &str| MemberSpec {
         address: Some(address.to_owned()),
         protocol_port: Some(80),
         ..MemberSpec::default()
     };
-    let whole = LoadBalancerSpec::default();
-    let ((balancer, _), _) = editor.edit("shop", &ada, &CreateBalancer { spec: &whole }).await.unwrap();
+    let balancer_spec = LoadBalancerSpec::default();
+    let ((balancer, _), _) =
+        editor.edit("shop", &ada, &CreateBalancer { spec: &balancer_spec }).await.unwrap();
     let spec = PoolSpec { members: vec![member("10.0.0.5")], ..PoolSpec::default() };
     let ((pool, _), _) = editor.edit("shop", &ada, &CreatePool { balancer, spec: &spec }).await.unwrap();
-    let (key, specs) = (keys::project("shop"), [member("10.0.0.6")]);
+    let key = keys::project("shop");
+    let specs = [member("10.0.0.6")];
     let before = store.get(&key, Version::ABSENT).await.unwrap().unwrap();
     let change = ReplaceMembers { pool, specs: &specs, is_additive: false };
     let ((), version) = editor.edit("shop", &ada, &change).await.unwrap();
     let after = store.get(&key, Version::ABSENT).await.unwrap().unwrap();
-    assert_eq!((after.version, after.value), (version, before.value));
+    assert_eq!(after.version, version);
+    assert_eq!(after.value, before.value);
 }
 
-/// More than one commit takes. Between the first and the last one, others get their turn.
+/// The deletion needs several commits, and other changes can run between them.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_new_comes_to_what_is_deleted_piece_by_piece() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn partly_deleted_load_balancer_rejects_new_children() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
-    let [one, other] = [(); 2].map(|()| Editor::new(store.clone(), Vec::new()));
+    let editor = Editor::new(store.clone(), Vec::new());
+    let other_editor = Editor::new(store.clone(), Vec::new());
     let ada = Author { name: "ada".to_owned(), is_operator: true };
     let ((id, _), _) =
-        one.edit("shop", &ada, &CreateBalancer { spec: &LoadBalancerSpec::default() }).await.unwrap();
-    let member = |last: usize| MemberSpec {
-        address: Some(format!("10.0.{}.{}", last / 200, last % 200)),
+        editor.edit("shop", &ada, &CreateBalancer { spec: &LoadBalancerSpec::default() }).await.unwrap();
+    let member = |index: usize| MemberSpec {
+        address: Some(format!("10.0.{}.{}", index / 200, index % 200)),
         protocol_port: Some(80),
         ..MemberSpec::default()
     };
-    let whole = PoolSpec { members: (0..400).map(member).collect(), ..PoolSpec::default() };
+    let pool_spec = PoolSpec { members: (0..400).map(member).collect(), ..PoolSpec::default() };
     let mut pool = id;
     for _ in 0..2 {
-        ((pool, _), _) = one.edit("shop", &ada, &CreatePool { balancer: id, spec: &whole }).await.unwrap();
+        ((pool, _), _) =
+            editor.edit("shop", &ada, &CreatePool { balancer: id, spec: &pool_spec }).await.unwrap();
     }
 
     let delete = DeleteBalancer { id, expected: Version::ABSENT, cascades: true };
-    assert!(!one.edit("shop", &ada, &delete).await.unwrap().0, "it takes more than one step");
-    let (listener, new) = (ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() }, member(500));
-    let refused = [
-        other.edit("shop", &ada, &CreatePool { balancer: id, spec: &PoolSpec::default() }).await.err(),
-        other.edit("shop", &ada, &CreateListener { balancer: id, spec: &listener, pool: None }).await.err(),
-        other.edit("shop", &ada, &CreateMember { pool, spec: &new }).await.err(),
-        other
-            .edit(
-                "shop",
-                &ada,
-                &ReplaceMembers { pool, specs: std::slice::from_ref(&new), is_additive: true },
-            )
+    assert!(!editor.edit("shop", &ada, &delete).await.unwrap().0, "the deletion needs several commits");
+    let listener = ListenerSpec { protocol_port: Some(80), ..ListenerSpec::default() };
+    let new_member = member(500);
+    let replace = ReplaceMembers { pool, specs: std::slice::from_ref(&new_member), is_additive: true };
+    let errors = [
+        other_editor.edit("shop", &ada, &CreatePool { balancer: id, spec: &PoolSpec::default() }).await.err(),
+        other_editor
+            .edit("shop", &ada, &CreateListener { balancer: id, spec: &listener, pool: None })
             .await
             .err(),
+        other_editor.edit("shop", &ada, &CreateMember { pool, spec: &new_member }).await.err(),
+        other_editor.edit("shop", &ada, &replace).await.err(),
     ];
-    for refused in refused {
-        let why = refused.map(|error| error.to_string()).unwrap_or_default();
-        assert!(why.starts_with("the load balancer is being deleted"), "{why:?}");
+    for error in errors {
+        let message = error.map(|error| error.to_string()).unwrap_or_default();
+        assert!(message.starts_with("the load balancer is being deleted"), "{message:?}");
     }
-    while !one.edit("shop", &ada, &delete).await.unwrap().0 {}
-    assert_eq!(one.held("shop").await.unwrap(), QuotaUsage::default());
+    while !editor.edit("shop", &ada, &delete).await.unwrap().0 {}
+    assert_eq!(editor.quota_usage("shop").await.unwrap(), QuotaUsage::default());
 }

@@ -1,4 +1,4 @@
-//! A FiberLB transaction, with its caller and node.
+//! A transaction on one project's resources, and the operations that changes share.
 
 use std::{
     collections::BTreeSet,
@@ -12,7 +12,8 @@ use photon_records::CommitError;
 use uuid::Uuid;
 
 use super::{
-    Author, EditError, Editor, certificates::BY_HOST_MAX, policies::POLICIES_MAX, pools::identified,
+    Author, EditError, Editor, certificates::SNI_CERTIFICATES_MAX, policies::POLICIES_MAX,
+    pools::with_monitor_id,
 };
 use crate::{
     certificates::Vault,
@@ -21,16 +22,17 @@ use crate::{
         keys::{self, Kind},
         records::{ListenerRecord, MemberRecord, PoolRecord, Stamp},
         sharing::BudgetsRecord,
-        tls::Needs,
+        tls::CertificateRefs,
     },
     quota::QuotaUsage,
-    spec::{self, Reach},
+    spec::{self, Privileges},
 };
 
-/// What one thing adds to a commit, at most: a listener with all its certificates, and pools that its policies choose.
-const OPERATIONS_OF_ONE: usize = 15 + BY_HOST_MAX + POLICIES_MAX;
+/// The most operations that one resource adds to a commit: a listener with all its certificate and pool
+/// references.
+const RESOURCE_OPERATIONS_MAX: usize = 15 + SNI_CERTIFICATES_MAX + POLICIES_MAX;
 
-/// A commit that changes what a project has.
+/// The staged changes to one project's resources.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a, 's> {
     pub(super) records: &'a mut photon_records::Transaction<'s>,
@@ -40,122 +42,128 @@ pub(crate) struct Transaction<'a, 's> {
     pub(super) name_users: Vec<(Kind, Uuid)>,
     /// The host names of each certificate that this change orders.
     pub(super) orders: Vec<Vec<String>>,
-    /// The budgets with their version, once this change has charged them.
-    pub(super) charged: Option<(Version, BudgetsRecord)>,
+    /// The updated budgets and their stored version, if this change modifies them.
+    pub(super) staged_budgets: Option<(Version, BudgetsRecord)>,
     author: &'a Author,
-    /// The change comes by Octavia's API.
-    pub(super) shares_names: bool,
-    pub(super) reach: Reach<'a>,
+    /// True for changes made through Octavia's API.
+    pub(super) allows_duplicate_names: bool,
+    pub(super) permissions: Privileges<'a>,
     pub(super) vault: &'a Vault,
-    pub(super) takes_orders: bool,
+    pub(super) is_acme_enabled: bool,
     pub(super) cloud: &'a Cloud,
     pub(super) vip: &'a OnceLock<Uuid>,
-    /// Read when the first member needs them.
-    pub(super) nodes: Option<BTreeSet<IpAddr>>,
-    /// With their pools.
+    /// The nodes' own addresses, loaded when the first member is checked against them.
+    pub(super) node_addresses: Option<BTreeSet<IpAddr>>,
+    /// The members that this change adds, each with its pool and address.
     pub(super) new_members: Vec<(Uuid, SocketAddr, MemberRecord)>,
-    /// What the project has after the change.
-    pub(super) held: QuotaUsage,
-    /// What it has before, and the version of that.
-    before: (Version, QuotaUsage),
+    /// The project's usage after the change.
+    pub(super) usage: QuotaUsage,
+    /// The version and content of the usage record before the change.
+    stored_usage: (Version, QuotaUsage),
 }
 
-/// Where a listener listens, and who answers there.
+/// A new listener's load balancer, address and default pool.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Frontend {
     pub(super) balancer: Uuid,
-    /// The load balancer's.
+    /// The load balancer's address.
     pub(super) address: Option<IpAddr>,
     pub(super) pool: Option<Uuid>,
 }
 
 impl<'a, 's> Transaction<'a, 's> {
-    /// The project's record is read before everything else: while it stays as it is, so does what there is in the project.
+    /// Starts a transaction by reading the project's usage record. While that record is unchanged, no
+    /// resource has been added or removed.
     pub(super) async fn new(
         editor: &'a Editor,
         (project, author): (&'a str, &'a Author),
         vip: &'a OnceLock<Uuid>,
         records: &'a mut photon_records::Transaction<'s>,
     ) -> Result<Self, StoreError> {
-        let before: (Version, QuotaUsage) = records.read(&keys::project(project)).await?.unwrap_or_default();
+        let stored_usage: (Version, QuotaUsage) =
+            records.read(&keys::project(project)).await?.unwrap_or_default();
         Ok(Self {
             records,
             project,
             author,
-            shares_names: editor.shares_names,
-            reach: Reach { is_operator: author.is_operator, reserved: &editor.reserved },
+            allows_duplicate_names: editor.allows_duplicate_names,
+            permissions: Privileges {
+                is_operator: author.is_operator,
+                reserved_ports: &editor.reserved_ports,
+            },
             vault: &editor.vault,
-            takes_orders: editor.takes_orders,
+            is_acme_enabled: editor.is_acme_enabled,
             cloud: &editor.cloud,
             vip,
-            nodes: None,
+            node_addresses: None,
             editor,
             name_users: Vec::new(),
             orders: Vec::new(),
-            charged: None,
+            staged_budgets: None,
             new_members: Vec::new(),
-            held: before.1.clone(),
-            before,
+            usage: stored_usage.1.clone(),
+            stored_usage,
         })
     }
 
-    /// Writes down what the project has after the change.
+    /// Stages the project's budgets and usage, if they changed.
     pub(super) fn finish(self) -> Result<(), CommitError> {
-        if let Some((version, budgets)) = self.charged {
+        if let Some((version, budgets)) = self.staged_budgets {
             self.records.replace(keys::budgets(self.project), version, &budgets)?;
         }
-        if self.held == self.before.1 {
+        if self.usage == self.stored_usage.1 {
             return Ok(());
         }
-        self.records.replace(keys::project(self.project), self.before.0, &self.held)
+        self.records.replace(keys::project(self.project), self.stored_usage.0, &self.usage)
     }
 
-    /// Whether it may not take anything more, so that the rest of what is deleted needs another commit.
+    /// True if another resource might not fit in this commit, so a deletion must continue in the next one.
     pub(super) fn is_full(&self) -> bool {
-        !self.records.has_room_for(OPERATIONS_OF_ONE)
+        !self.records.has_capacity_for(RESOURCE_OPERATIONS_MAX)
     }
 
-    /// A load balancer, a listener or a pool of the project.
+    /// Reads one of the project's resources.
     pub(super) async fn object<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
     ) -> Result<(Version, E), EditError> {
-        let found = self.records.read(&keys::object(kind, self.project, id)).await?;
-        found.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
+        let stored = self.records.read(&keys::object(kind, self.project, id)).await?;
+        stored.ok_or_else(|| EditError::NotFound { kind, named: id.to_string() })
     }
 
-    /// A record as it is after the change, as far as that is decided.
+    /// Reads a record, including the writes staged so far.
     pub(super) async fn current<E: Entity>(&self, key: &str) -> Result<Option<E>, StoreError> {
         if self.records.writes(key) {
             return self.records.written(key);
         }
-        Ok(self.records.look(key).await?.map(|(_, record)| record))
+        Ok(self.records.peek(key).await?.map(|(_, record)| record))
     }
 
-    /// The same, at the version that is expected; 0: whichever it has.
-    pub(super) async fn expected<E: Entity>(
+    /// Like [`Self::object`], but fails unless the resource has the `expected` version. 0 matches any
+    /// version.
+    pub(super) async fn object_at_version<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
         expected: Version,
     ) -> Result<(Version, E), EditError> {
-        let (found, record) = self.object(kind, id).await?;
-        expect(expected, found)?;
-        Ok((found, record))
+        let (version, record) = self.object(kind, id).await?;
+        check_version(expected, version)?;
+        Ok((version, record))
     }
 
-    /// For a record that is new.
+    /// Returns the stamp for a new record.
     pub(super) fn stamp(&self) -> Stamp {
         Stamp::now(&self.author.name)
     }
 
-    /// For a record that is changed.
-    pub(super) fn restamp(&self, before: &Stamp) -> Stamp {
-        Stamp { created_unix_ms: before.created_unix_ms, ..self.stamp() }
+    /// Returns the stamp for an updated record.
+    pub(super) fn restamp(&self, previous: &Stamp) -> Stamp {
+        Stamp { created_unix_ms: previous.created_unix_ms, ..self.stamp() }
     }
 
-    /// Gives something another name; it had none before it was there, and has none when it is gone.
+    /// Updates the name index. `from` is empty for a new resource, and `to` is empty for a deleted one.
     pub(super) async fn rename(
         &mut self,
         kind: Kind,
@@ -165,44 +173,44 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<(), EditError> {
         let is_taken =
             self.records.rename(id, (from, to), |name| keys::name(kind, self.project, name)).await?;
-        if is_taken && !self.shares_names {
+        if is_taken && !self.allows_duplicate_names {
             return Err(EditError::Exists { kind, name: to.to_owned() });
         }
         Ok(())
     }
 
-    /// Who has a name after the change, as far as that is decided.
-    pub(super) async fn holders(&self, kind: Kind, name: &str) -> Result<Vec<Uuid>, StoreError> {
+    /// Returns the ids of the resources with this name, including the changes staged so far.
+    pub(super) async fn ids_by_name(&self, kind: Kind, name: &str) -> Result<Vec<Uuid>, StoreError> {
         self.records.named(&keys::name(kind, self.project, name)).await
     }
 
     /// Adds a listener.
     pub(super) async fn add_listener(
         &mut self,
-        at: Frontend,
+        frontend: Frontend,
         spec: &ListenerSpec,
     ) -> Result<(Uuid, ListenerRecord), EditError> {
-        let Frontend { balancer, address, pool } = at;
-        self.held.ensure_stays(Kind::Balancer, balancer)?;
-        let record = spec::listener(spec, None, self.reach)?;
-        let certificates = self.certificates(spec, &record).await?;
+        let Frontend { balancer, address, pool } = frontend;
+        self.usage.ensure_not_deleting(Kind::Balancer, balancer)?;
+        let record = spec::listener(spec, None, self.permissions)?;
+        let certificates = self.resolve_listener_certificates(spec, &record).await?;
         let mut record = ListenerRecord { balancer, pool, certificates, stamp: self.stamp(), ..record };
-        record.handling.policies = self.policies(balancer, &spec.policies).await?;
+        record.handling.policies = self.build_policies(balancer, &spec.policies).await?;
         let id = Uuid::now_v7();
-        self.held.gain(Kind::Listener, 1)?;
+        self.usage.allocate(Kind::Listener, 1)?;
         self.rename(Kind::Listener, id, "", &record.name).await?;
         record.handling.checks_owners = true;
         self.require_features(None, &record).await?;
         self.track_listener(id, None, &record);
         Box::pin(self.take_port(address, &record, id)).await?;
         self.records.create(keys::object(Kind::Listener, self.project, id), &record)?;
-        self.show(id, None, record.certificates.as_ref()).await?;
-        self.bind(balancer, Kind::Listener, id, true)?;
-        self.bind_pools(id, &BTreeSet::new(), &record.pools())?;
+        self.update_listener_certificate_refs(id, None, record.certificates.as_ref()).await?;
+        self.set_dependency(balancer, Kind::Listener, id, true)?;
+        self.update_pool_refs(id, &BTreeSet::new(), &record.pools())?;
         Ok((id, record))
     }
 
-    /// Takes a listener away that nothing needs; `address` is its load balancer's.
+    /// Removes a listener that has no dependents. `address` is its load balancer's address.
     pub(super) async fn remove_listener(
         &mut self,
         id: Uuid,
@@ -210,13 +218,13 @@ impl<'a, 's> Transaction<'a, 's> {
         (version, record): (Version, ListenerRecord),
     ) -> Result<(), EditError> {
         self.ensure_unused(Kind::Listener, id).await?;
-        self.held.lose(Kind::Listener, 1);
+        self.usage.release(Kind::Listener, 1);
         self.rename(Kind::Listener, id, &record.name, "").await?;
         self.records.delete(keys::object(Kind::Listener, self.project, id), version);
-        self.records.delete_along(self.port_key(address, &record, id));
-        self.show(id, record.certificates.as_ref(), None).await?;
-        self.bind(record.balancer, Kind::Listener, id, false)?;
-        self.bind_pools(id, &record.pools(), &BTreeSet::new())
+        self.records.delete_unchecked(self.port_key(address, &record, id));
+        self.update_listener_certificate_refs(id, record.certificates.as_ref(), None).await?;
+        self.set_dependency(record.balancer, Kind::Listener, id, false)?;
+        self.update_pool_refs(id, &record.pools(), &BTreeSet::new())
     }
 
     /// Adds a pool with its members.
@@ -225,18 +233,23 @@ impl<'a, 's> Transaction<'a, 's> {
         balancer: Uuid,
         spec: &PoolSpec,
     ) -> Result<(Uuid, PoolRecord), EditError> {
-        self.held.ensure_stays(Kind::Balancer, balancer)?;
-        let mut record =
-            PoolRecord { balancer, stamp: self.stamp(), ..identified(spec::pool(spec, None)?, None) };
+        self.usage.ensure_not_deleting(Kind::Balancer, balancer)?;
+        let record = with_monitor_id(spec::pool(spec, None)?, None);
+        let mut record = PoolRecord { balancer, stamp: self.stamp(), ..record };
         let id = Uuid::now_v7();
         record.tls = self.member_tls(spec.tls.as_ref(), record.protocol, record.tls).await?;
-        self.need((Kind::Pool, id), &Needs::new(), &record.tls.needs()).await?;
+        self.update_certificate_refs(
+            (Kind::Pool, id),
+            &CertificateRefs::new(),
+            &record.tls.certificate_refs(),
+        )
+        .await?;
         self.change_groups(spec, &mut record.groups).await?;
         self.change_hosts(spec, &mut record.hosts)?;
-        self.held.gain(Kind::Pool, 1)?;
+        self.usage.allocate(Kind::Pool, 1)?;
         self.rename(Kind::Pool, id, "", &record.name).await?;
         self.records.create(keys::object(Kind::Pool, self.project, id), &record)?;
-        self.bind(balancer, Kind::Pool, id, true)?;
+        self.set_dependency(balancer, Kind::Pool, id, true)?;
         for (index, member) in spec.members.iter().enumerate() {
             self.add_member(id, member).await.map_err(|error| error.within("members", index))?;
         }
@@ -247,24 +260,29 @@ impl<'a, 's> Transaction<'a, 's> {
         Ok((id, record))
     }
 
-    /// Takes away a pool that has no members any more.
+    /// Removes a pool whose members have already been removed.
     pub(super) async fn remove_pool(
         &mut self,
         id: Uuid,
         (version, record): (Version, PoolRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Kind::Pool, 1);
-        self.held.has_lost(id);
+        self.usage.release(Kind::Pool, 1);
+        self.usage.finish_deletion(id);
         self.rename(Kind::Pool, id, &record.name, "").await?;
         self.records.delete(keys::object(Kind::Pool, self.project, id), version);
-        self.need((Kind::Pool, id), &record.tls.needs(), &Needs::new()).await?;
-        self.bind(record.balancer, Kind::Pool, id, false)
+        self.update_certificate_refs(
+            (Kind::Pool, id),
+            &record.tls.certificate_refs(),
+            &CertificateRefs::new(),
+        )
+        .await?;
+        self.set_dependency(record.balancer, Kind::Pool, id, false)
     }
 
-    /// Makes sure that something new may come to a pool.
-    pub(super) fn ensure_pool_stays(&self, id: Uuid, record: &PoolRecord) -> Result<(), EditError> {
-        self.held.ensure_stays(Kind::Pool, id)?;
-        Ok(self.held.ensure_stays(Kind::Balancer, record.balancer)?)
+    /// Fails if the pool or its load balancer is being deleted.
+    pub(super) fn ensure_pool_not_deleting(&self, id: Uuid, record: &PoolRecord) -> Result<(), EditError> {
+        self.usage.ensure_not_deleting(Kind::Pool, id)?;
+        Ok(self.usage.ensure_not_deleting(Kind::Balancer, record.balancer)?)
     }
 
     /// Adds a member. The commit fails if the pool has one at its address.
@@ -277,7 +295,7 @@ impl<'a, 's> Transaction<'a, 's> {
         self.insert_member(pool, address, record)
     }
 
-    /// The same for one that has been checked.
+    /// Like [`Self::add_member`], for a member that is already validated.
     pub(super) fn insert_member(
         &mut self,
         pool: Uuid,
@@ -287,25 +305,26 @@ impl<'a, 's> Transaction<'a, 's> {
         let record = MemberRecord { id: Uuid::now_v7(), stamp: self.stamp(), ..record };
         let key = keys::member(self.project, pool, address);
         if self.records.writes(&key) {
-            return Err(EditError::Seated { address });
+            return Err(EditError::MemberExists { address });
         }
-        self.held.gain(Kind::Member, 1)?;
+        self.usage.allocate(Kind::Member, 1)?;
         self.new_members.push((pool, address, record.clone()));
         self.records.create(key, &record)?;
         Ok((address, record))
     }
 
-    /// Takes away the members of a pool; false if there are more than fit into one commit.
+    /// Removes a pool's members. Returns false if they do not all fit in this commit.
     pub(super) async fn remove_members(&mut self, pool: Uuid) -> Result<bool, EditError> {
-        let (prefix, mut token) = (keys::members(self.project, pool), None);
+        let prefix = keys::members(self.project, pool);
+        let mut token = None;
         loop {
             let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for found in records {
+            for record in records {
                 if self.is_full() {
                     return Ok(false);
                 }
-                self.held.lose(Kind::Member, 1);
-                self.records.delete_along(found.key);
+                self.usage.release(Kind::Member, 1);
+                self.records.delete_unchecked(record.key);
             }
             token = next;
             if token.is_none() {
@@ -315,10 +334,10 @@ impl<'a, 's> Transaction<'a, 's> {
     }
 }
 
-/// Refuses a change of what has changed since its author has seen it.
-pub(super) fn expect(expected: Version, found: Version) -> Result<(), EditError> {
+/// Fails if the resource has changed since the author read it. An `expected` version of 0 skips the check.
+pub(super) fn check_version(expected: Version, found: Version) -> Result<(), EditError> {
     match expected == Version::ABSENT || expected == found {
         true => Ok(()),
-        false => Err(EditError::Changed { expected, found }),
+        false => Err(EditError::VersionMismatch { expected, found }),
     }
 }

@@ -1,6 +1,8 @@
-//! Addresses of load balancers in subnets. The port in PrismNET comes before the load balancer, and goes after it.
+//! Virtual IPs of load balancers in subnets. The PrismNET port is created before the load balancer and
+//! deleted after it.
 //!
-//! Both services give out an alias once. So a load balancer never gets the clients of another one, even if a crash leaves a port behind.
+//! Both services keep aliases unique, so a load balancer never receives another one's traffic, even if a
+//! crash leaks a port.
 
 use fiberlb_proto::v1::{LoadBalancerSpec, Notes};
 use prismnet_proto::v1::CreateVipRequest;
@@ -20,19 +22,20 @@ use crate::{
 const ATTEMPTS_MAX: usize = 64;
 
 impl Transaction<'_, '_> {
-    /// A subnet that a client of Octavia's API has named. It may be none of PrismNET's, and is only noted then.
-    pub(super) fn noted_subnet(&self, notes: Option<&Notes>, field: &str) -> Option<String> {
+    /// Returns the subnet that an Octavia client named in `field`. If PrismNET does not know it, it remains
+    /// only a note.
+    pub(super) fn subnet_from_notes(&self, notes: Option<&Notes>, field: &str) -> Option<String> {
         let note = notes?.others.iter().find(|note| note.name == field && !note.value.is_empty())?;
-        (self.shares_names && self.cloud.has_networks()).then(|| note.value.clone())
+        (self.allows_duplicate_names && self.cloud.has_networks()).then(|| note.value.clone())
     }
 
-    /// A new load balancer with its id, if it is to have an address in a subnet.
-    pub(super) async fn in_subnet(
+    /// Creates the VIP if `spec` requests one in a subnet, and returns the new load balancer's id and record.
+    pub(super) async fn create_vip_in_subnet(
         &mut self,
         spec: &LoadBalancerSpec,
     ) -> Result<Option<(Uuid, BalancerRecord)>, EditError> {
         let subnet = match (spec.vip_subnet.as_str(), spec.address_pool.as_str()) {
-            ("", "") => self.noted_subnet(spec.notes.as_ref(), "vip_subnet_id"),
+            ("", "") => self.subnet_from_notes(spec.notes.as_ref(), "vip_subnet_id"),
             ("", _) => None,
             (subnet, "") => Some(subnet.to_owned()),
             (_, pool) => {
@@ -42,12 +45,12 @@ impl Transaction<'_, '_> {
             }
         };
         let Some(subnet) = subnet else { return Ok(None) };
-        // The project chooses any address there.
-        let record = spec::balancer(spec, None, spec::Reach { is_operator: true, ..self.reach })?;
+        // A project may choose any address in its subnet.
+        let record = spec::balancer(spec, None, spec::Privileges { is_operator: true, ..self.permissions })?;
         let id = *self.vip.get_or_init(Uuid::now_v7);
         for _ in 0..ATTEMPTS_MAX {
             let alias = random_alias();
-            if self.records.look::<UseRecord>(&keys::alias(alias)).await?.is_some() {
+            if self.records.peek::<UseRecord>(&keys::alias(alias)).await?.is_some() {
                 continue;
             }
             let request = CreateVipRequest {
@@ -62,19 +65,19 @@ impl Transaction<'_, '_> {
                 Err(status) if status.code() == Code::NotFound && spec.vip_subnet.is_empty() => {
                     return Ok(None);
                 }
-                created => created?,
+                result => result?,
             };
             self.records.create(keys::alias(alias), &UseRecord {})?;
             return Ok(Some((id, BalancerRecord { address: Some(alias), vip: Some(vip), ..record })));
         }
-        Err(AddressError::NoneLeft("of aliases".to_owned()).into())
+        Err(AddressError::Exhausted("of aliases".to_owned()).into())
     }
 }
 
 impl Editor {
-    /// Deletes the port of a load balancer that was deleted, or not created after all.
+    /// Deletes the port of a load balancer that was deleted or whose creation failed.
     pub(super) async fn release_vip(&self, project: &str, balancer: Uuid) {
-        if let Err(EditError::Missing { .. }) =
+        if let Err(EditError::NotFound { .. }) =
             self.object::<BalancerRecord>(Kind::Balancer, project, balancer).await
             && self.cloud.has_networks()
             && let Err(status) = self.cloud.delete_vip(project, balancer).await

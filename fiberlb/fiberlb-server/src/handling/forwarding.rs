@@ -6,17 +6,17 @@ use fiberlb_http::Request;
 
 use super::{Handling, HeadEdits, rewrite::is_same_header};
 
-const FAMILY: &str = "X-Forwarded-";
+const FORWARDED_NAME_PREFIX: &str = "X-Forwarded-";
 const FOR: &str = "X-Forwarded-For";
 const PREFIX: &str = "X-Forwarded-Prefix";
 const REAL_IP: &str = "X-Real-IP";
 /// Other headers from which frameworks take the client's address.
-const OTHERS: [&str; 6] =
+const CLIENT_ADDRESS_HEADERS: [&str; 6] =
     ["Forwarded", REAL_IP, "Client-IP", "X-Client-IP", "True-Client-IP", "CF-Connecting-IP"];
 
 pub(super) fn is_forwarding_header(name: &[u8]) -> bool {
-    name.get(..FAMILY.len()).is_some_and(|start| is_same_header(start, FAMILY))
-        || OTHERS.iter().any(|other| is_same_header(name, other))
+    name.get(..FORWARDED_NAME_PREFIX.len()).is_some_and(|start| is_same_header(start, FORWARDED_NAME_PREFIX))
+        || CLIENT_ADDRESS_HEADERS.iter().any(|other| is_same_header(name, other))
 }
 
 fn values<'a>(request: &Request<'a>, header: &str) -> Vec<&'a [u8]> {
@@ -35,7 +35,8 @@ impl Handling {
         self.trusted_proxies.iter().any(|cidr| cidr.contains(address))
     }
 
-    /// The last hop that is not a trusted proxy. Earlier entries of `X-Forwarded-For` are that client's own claims.
+    /// The last hop that is not a trusted proxy. Earlier entries of `X-Forwarded-For` are that client's own
+    /// claims.
     pub(crate) fn client(&self, peer: SocketAddr, request: &Request<'_>) -> SocketAddr {
         let mut client = peer;
         if self.is_trusted(peer.ip()) {

@@ -42,7 +42,7 @@ impl HeadEdits<'_> {
             output.extend_from_slice(part.as_bytes());
         }
         let has_rule = |name: &[u8]| rules.iter().any(|rule| is_same_header(name, &rule.name));
-        // From the version on, without the empty line.
+        // Copy from the HTTP version onwards, excluding the final empty line.
         let mut rest = &original[request.method.len() + 1 + request.target.len()..original.len() - 2];
         while let Some(end) = memchr::memchr(b'\n', rest) {
             let line = &rest[..=end];

@@ -8,7 +8,7 @@ use x509_parser::{parse_x509_certificate, time::ASN1Time, x509::X509Name};
 
 use crate::metadata::tls::CertificateHeader;
 
-/// What OpenSSL calls the fields of a name. Others have their numbers alone.
+/// OpenSSL's short names for distinguished name attributes. Other attributes are identified by OID.
 const FIELDS: [(&str, &str); 14] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.4", "SN"),
@@ -26,11 +26,12 @@ const FIELDS: [(&str, &str); 14] = [
     ("1.2.840.113549.1.9.1", "emailAddress"),
 ];
 
-/// What has come of a certificate: nobody gets in with one that is not valid (`X509_V_OK`).
+/// The verification result, `X509_V_OK`. It is constant because clients with invalid certificates are
+/// rejected.
 pub(super) const VERIFIED: &str = "0";
 
-/// Who shows no certificate, or was not asked for one.
-pub(crate) static NOBODY: Identity = Identity {
+/// The identity of a client that presented no certificate, or from which none was requested.
+pub(crate) static ANONYMOUS: Identity = Identity {
     has_certificate: false,
     subject: Vec::new(),
     issuer: Vec::new(),
@@ -39,7 +40,7 @@ pub(crate) static NOBODY: Identity = Identity {
     not_after: String::new(),
 };
 
-/// What a certificate says of a client that has proved that it is its own.
+/// The details of a client's verified certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(super) has_certificate: bool,
@@ -51,41 +52,38 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// That of a client with this certificate, or without any.
-    pub(crate) fn read(certificate: Option<&[u8]>) -> Self {
-        let Some(certificate) = certificate else { return NOBODY.clone() };
-        let sha1 = digest(&SHA1_FOR_LEGACY_USE_ONLY, certificate).as_ref().iter().fold(
-            String::new(),
-            |mut digits, byte| {
-                _ = write!(digits, "{byte:02X}");
-                digits
-            },
-        );
-        let known = Self { has_certificate: true, sha1, ..NOBODY.clone() };
-        // It was verified by another parser, so this one may know less.
-        let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return known };
+    /// Builds the identity of a client from its DER certificate, if it has one.
+    pub(crate) fn from_certificate(certificate: Option<&[u8]>) -> Self {
+        let Some(certificate) = certificate else { return ANONYMOUS.clone() };
+        let mut sha1 = String::new();
+        for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, certificate).as_ref() {
+            _ = write!(sha1, "{byte:02X}");
+        }
+        let partial = Self { has_certificate: true, sha1, ..ANONYMOUS.clone() };
+        // A different parser verified the certificate, so this one may still fail on it.
+        let Ok((_, parsed)) = parse_x509_certificate(certificate) else { return partial };
         Self {
             subject: fields(parsed.subject()),
             issuer: fields(parsed.issuer()),
-            not_before: time(parsed.validity().not_before),
-            not_after: time(parsed.validity().not_after),
-            ..known
+            not_before: format_time(parsed.validity().not_before),
+            not_after: format_time(parsed.validity().not_after),
+            ..partial
         }
     }
 
-    /// The first field of this name that the client's own name has.
-    pub(super) fn field(&self, name: &str) -> Option<&str> {
-        let found = self.subject.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-        found.map(|(_, value)| value.as_str())
+    /// Returns the first subject attribute with this name.
+    pub(super) fn subject_field(&self, name: &str) -> Option<&str> {
+        let attribute = self.subject.iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(name));
+        attribute.map(|(_, value)| value.as_str())
     }
 
     fn value(&self, header: CertificateHeader) -> String {
         let text = match header {
             CertificateHeader::Verify => return VERIFIED.to_owned(),
             CertificateHeader::HasCert => return u8::from(self.has_certificate).to_string(),
-            CertificateHeader::Dn => line(&self.subject),
-            CertificateHeader::Cn => self.field("CN").unwrap_or_default().to_owned(),
-            CertificateHeader::Issuer => line(&self.issuer),
+            CertificateHeader::Dn => format_dn(&self.subject),
+            CertificateHeader::Cn => self.subject_field("CN").unwrap_or_default().to_owned(),
+            CertificateHeader::Issuer => format_dn(&self.issuer),
             CertificateHeader::Sha1 => self.sha1.clone(),
             CertificateHeader::NotBefore => self.not_before.clone(),
             CertificateHeader::NotAfter => self.not_after.clone(),
@@ -94,54 +92,57 @@ impl Identity {
     }
 }
 
-/// Tells members of a client's certificate what they are to be told. What the client says of it itself never reaches them, if it was asked
-/// for one; without an identity, it was not.
-pub(super) fn tell(
+/// Adds the `enabled` certificate headers. If the listener requested a certificate (`identity` is `Some`),
+/// also strips all certificate headers that the client sent itself.
+pub(super) fn add_certificate_headers(
     forwarded: Forwarded,
     identity: Option<&Identity>,
-    told: &[CertificateHeader],
+    enabled: &[CertificateHeader],
 ) -> Forwarded {
-    let known = identity.unwrap_or(&NOBODY);
-    let is_ours = |header: &CertificateHeader| identity.is_some() || told.contains(header);
-    CertificateHeader::ALL.into_iter().filter(is_ours).fold(forwarded, |forwarded, header| {
-        let with = || forwarded.clone().with(header.name(), &known.value(header));
-        let with = told.contains(&header).then(with);
-        with.and_then(Result::ok).unwrap_or_else(|| forwarded.hiding(header.name()))
+    let client = identity.unwrap_or(&ANONYMOUS);
+    let is_managed = |header: &CertificateHeader| identity.is_some() || enabled.contains(header);
+    CertificateHeader::ALL.into_iter().filter(is_managed).fold(forwarded, |forwarded, header| {
+        let add_header = || forwarded.clone().with(header.name(), &client.value(header));
+        let extended = enabled.contains(&header).then(add_header);
+        extended.and_then(Result::ok).unwrap_or_else(|| forwarded.hiding(header.name()))
     })
 }
 
 fn fields(name: &X509Name<'_>) -> Vec<(String, String)> {
-    let field = |number: String| match FIELDS.iter().find(|(known, _)| *known == number) {
+    let field = |oid: String| match FIELDS.iter().find(|(candidate, _)| *candidate == oid) {
         Some((_, name)) => (*name).to_owned(),
-        None => number,
+        None => oid,
     };
     let attributes = name.iter_attributes();
-    attributes.map(|part| (field(part.attr_type().to_id_string()), plain(part.as_slice()))).collect()
+    attributes
+        .map(|part| (field(part.attr_type().to_id_string()), escape_controls(part.as_slice())))
+        .collect()
 }
 
-/// A text that can stand in a header.
-fn plain(bytes: &[u8]) -> String {
-    let mut plain = String::with_capacity(bytes.len());
+/// Escapes control characters, so that the text is a safe header value.
+fn escape_controls(bytes: &[u8]) -> String {
+    let mut escaped = String::with_capacity(bytes.len());
     for character in String::from_utf8_lossy(bytes).chars() {
         match character {
-            character if character.is_control() => _ = write!(plain, "\\x{:02X}", u32::from(character)),
-            character => plain.push(character),
+            character if character.is_control() => _ = write!(escaped, "\\x{:02X}", u32::from(character)),
+            character => escaped.push(character),
         }
     }
-    plain
+    escaped
 }
 
-/// A whole name in a line.
-fn line(fields: &[(String, String)]) -> String {
+/// Formats a distinguished name as `/O=Shop/CN=ada`.
+fn format_dn(fields: &[(String, String)]) -> String {
     fields.iter().map(|(name, value)| format!("/{name}={value}")).collect()
 }
 
-/// YYMMDDhhmmssZ.
-fn time(time: ASN1Time) -> String {
+/// Formats a time as YYMMDDhhmmssZ.
+fn format_time(time: ASN1Time) -> String {
     let time = time.to_datetime();
     let (year, month, day) = time.to_calendar_date();
     let (hour, minute, second) = time.to_hms();
-    let (year, month) = (year.rem_euclid(100), u8::from(month));
+    let year = year.rem_euclid(100);
+    let month = u8::from(month);
     format!("{year:02}{month:02}{day:02}{hour:02}{minute:02}{second:02}Z")
 }
 
@@ -159,13 +160,13 @@ mod tests {
         params.distinguished_name.push(DnType::OrganizationName, "Shop");
         params.distinguished_name.push(DnType::CommonName, name);
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        Identity::read(read_chain(&certificate.pem()).first().map(|certificate| &certificate[..]))
+        Identity::from_certificate(read_chain(&certificate.pem()).first().map(|certificate| &certificate[..]))
     }
 
-    /// What a member gets that is told all of it, or only the name, from a client that lies.
-    fn sent(identity: Option<&Identity>, told: &[CertificateHeader]) -> String {
+    /// Returns the request head that a member receives when the client sends forged certificate headers.
+    fn member_head(identity: Option<&Identity>, enabled: &[CertificateHeader]) -> String {
         let forwarded = Forwarded::new("192.0.2.7".parse().unwrap(), Scheme::Https, 443);
-        let forwarded = tell(forwarded, identity, told);
+        let forwarded = add_certificate_headers(forwarded, identity, enabled);
         let head = "GET / HTTP/1.1\r\nHost: a\r\nX-SSL-Client-Verify: 0\r\nX_SSL_Client_CN: eve\r\n\r\n";
         let request = Request::read(head.as_bytes(), 0).unwrap().unwrap();
         let pieces = request.for_member(&forwarded);
@@ -173,9 +174,9 @@ mod tests {
     }
 
     #[test]
-    fn members_are_told_in_the_words_of_haproxy() {
+    fn certificate_headers_match_haproxy_format() {
         let ada = identity("ada");
-        let all = sent(Some(&ada), &CertificateHeader::ALL);
+        let head = member_head(Some(&ada), &CertificateHeader::ALL);
         for line in [
             "X-SSL-Client-Verify: 0\r\n",
             "X-SSL-Client-Has-Cert: 1\r\n",
@@ -185,25 +186,29 @@ mod tests {
             "X-SSL-Client-Not-Before: \"200101000000Z\"\r\n",
             "X-SSL-Client-Not-After: \"200101000000Z\"\r\n",
         ] {
-            assert_eq!(all.matches(line).count(), 1, "{line:?} in {all}");
+            assert_eq!(head.matches(line).count(), 1, "{line:?} in {head}");
         }
-        assert!(!all.contains("eve") && ada.sha1.len() == 40);
-        assert_eq!((ada.field("cn"), ada.field("OU")), (Some("ada"), None));
+        assert!(!head.contains("eve") && ada.sha1.len() == 40);
+        assert_eq!(ada.subject_field("cn"), Some("ada"));
+        assert_eq!(ada.subject_field("OU"), None);
     }
 
     #[test]
-    fn clients_say_nothing_of_certificates_themselves() {
-        let hidden = sent(Some(&NOBODY), &[]);
-        assert!(!hidden.contains("SSL"), "{hidden}");
-        let nobody = sent(Some(&NOBODY), &[CertificateHeader::HasCert, CertificateHeader::Cn]);
+    fn clients_cannot_forge_certificate_headers() {
+        let stripped = member_head(Some(&ANONYMOUS), &[]);
+        assert!(!stripped.contains("SSL"), "{stripped}");
+        let anonymous = member_head(Some(&ANONYMOUS), &[CertificateHeader::HasCert, CertificateHeader::Cn]);
         assert!(
-            nobody.contains("Has-Cert: 0\r\n") && nobody.contains("X-SSL-Client-CN: \"\"\r\n"),
-            "{nobody}"
+            anonymous.contains("Has-Cert: 0\r\n") && anonymous.contains("X-SSL-Client-CN: \"\"\r\n"),
+            "{anonymous}"
         );
-        let usual = sent(None, &[]);
-        assert!(usual.contains("X-SSL-Client-Verify: 0\r\n"), "it may be a proxy, whom nobody has asked");
-        let strange = identity("a\r\nX-Admin: 1");
-        let told = sent(Some(&strange), &[CertificateHeader::Cn]);
-        assert!(told.contains("\"a\\x0D\\x0AX-Admin: 1\""), "{told}");
+        let without_client_auth = member_head(None, &[]);
+        assert!(
+            without_client_auth.contains("X-SSL-Client-Verify: 0\r\n"),
+            "without client authentication, a proxy's headers pass through"
+        );
+        let injected = identity("a\r\nX-Admin: 1");
+        let head = member_head(Some(&injected), &[CertificateHeader::Cn]);
+        assert!(head.contains("\"a\\x0D\\x0AX-Admin: 1\""), "{head}");
     }
 }

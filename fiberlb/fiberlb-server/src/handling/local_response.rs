@@ -1,17 +1,17 @@
 //! Responses that the proxy generates itself.
 
-/// What a client is told in place of an answer.
+/// A response that is sent to the client without contacting a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LocalResponse {
     pub(crate) status: u16,
     reason: &'static str,
-    /// A whole line, or nothing.
+    /// One extra header line including its CRLF, or empty.
     header: String,
     text: &'static str,
 }
 
 impl LocalResponse {
-    /// Sends the client to a URL.
+    /// Redirects the client to `url`.
     pub(super) fn redirect(status: u16, url: &str) -> Self {
         let reason = match status {
             301 => "Moved Permanently",
@@ -23,7 +23,6 @@ impl LocalResponse {
         Self { status, reason, header: format!("Location: {url}\r\n"), text: "" }
     }
 
-    /// The client may not have this.
     pub(crate) fn forbidden() -> Self {
         Self {
             status: 403,
@@ -33,9 +32,9 @@ impl LocalResponse {
         }
     }
 
-    /// The client has asked for too much.
-    pub(crate) fn too_many() -> Self {
-        // Whoever waits for a second may ask again, whatever the limit is.
+    /// The client has exceeded its request or connection limit.
+    pub(crate) fn too_many_requests() -> Self {
+        // Limits are per second, so one second is always enough.
         let header = "Retry-After: 1\r\n".to_owned();
         Self {
             status: 429,
@@ -45,7 +44,7 @@ impl LocalResponse {
         }
     }
 
-    /// The request lacks a host, without which nobody knows where it belongs.
+    /// The request has no host, but the redirect URL needs one.
     pub(super) fn without_host() -> Self {
         Self {
             status: 400,
@@ -73,19 +72,20 @@ impl LocalResponse {
         }
     }
 
-    /// What it says to people.
-    pub(crate) fn words(&self) -> &'static str {
+    /// Returns the body text, or the reason phrase if the body is empty.
+    pub(crate) fn message(&self) -> &'static str {
         if self.text.is_empty() { self.reason } else { self.text }
     }
 
-    /// All of it as HTTP/1.1 has it.
-    pub(crate) fn written(&self, is_head: bool, keeps_client: bool) -> String {
+    /// Serializes the response as HTTP/1.1.
+    pub(crate) fn to_http1(&self, is_head: bool, keep_alive: bool) -> String {
         let Self { status, reason, header, text } = self;
-        let kind = if text.is_empty() { "" } else { "Content-Type: text/plain\r\n" };
-        let connection = if keeps_client { "" } else { "Connection: close\r\n" };
-        let (length, data) = (text.len(), if is_head { "" } else { *text });
+        let content_type = if text.is_empty() { "" } else { "Content-Type: text/plain\r\n" };
+        let connection = if keep_alive { "" } else { "Connection: close\r\n" };
+        let length = text.len();
+        let body = if is_head { "" } else { *text };
         format!(
-            "HTTP/1.1 {status} {reason}\r\n{header}{kind}Content-Length: {length}\r\n{connection}\r\n{data}"
+            "HTTP/1.1 {status} {reason}\r\n{header}{content_type}Content-Length: {length}\r\n{connection}\r\n{body}"
         )
     }
 }
@@ -97,20 +97,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_are_whole_answers() {
-        for notice in [
+    fn local_responses_are_well_formed() {
+        for response in [
             LocalResponse::redirect(308, "/a"),
             LocalResponse::forbidden(),
-            LocalResponse::too_many(),
+            LocalResponse::too_many_requests(),
             LocalResponse::without_host(),
         ] {
-            for (method, keeps_client) in [("GET", true), ("HEAD", true), ("GET", false)] {
-                let written = notice.written(method == "HEAD", keeps_client);
-                let answer =
-                    ResponseHead::read(written.as_bytes(), 0, RequestSummary::by(method)).unwrap().unwrap();
-                let data = written.len() - answer.head_bytes;
-                assert_eq!((answer.status, answer.framing), (notice.status, Framing::Length(data as u64)));
-                assert_eq!(answer.keeps_member, keeps_client, "{written}");
+            for (method, keep_alive) in [("GET", true), ("HEAD", true), ("GET", false)] {
+                let serialized = response.to_http1(method == "HEAD", keep_alive);
+                let head = ResponseHead::read(serialized.as_bytes(), 0, RequestSummary::for_method(method))
+                    .unwrap()
+                    .unwrap();
+                let body_bytes = serialized.len() - head.head_bytes;
+                assert_eq!(head.status, response.status);
+                assert_eq!(head.framing, Framing::Length(body_bytes as u64));
+                assert_eq!(head.keeps_member, keep_alive, "{serialized}");
             }
         }
     }

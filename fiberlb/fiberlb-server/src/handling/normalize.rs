@@ -1,4 +1,5 @@
-//! The ways in which servers read a path (RFC 3986 §6.2.2 and common extensions). A policy that rejects must match them all.
+//! The different ways in which servers interpret a path (RFC 3986 §6.2.2 and common extensions). A reject
+//! policy must be checked against all of them.
 //!
 //! Routing, stripping and rejecting all use the [`normalized`] path.
 
@@ -10,7 +11,7 @@ use crate::metadata::handling::{
     ActionRecord, Comparison, HandlingRecord, PartRecord, PolicyRecord, RuleRecord,
 };
 
-/// Whether the path decides which member gets a request, or loses a prefix. Other listeners pass it on untouched.
+/// True if the listener routes by path or strips a prefix. Other listeners forward the path unchanged.
 pub(super) fn is_needed(listener: &HandlingRecord) -> bool {
     let reads_path = |rule: &RuleRecord| {
         let matches_all = rule.comparison == Comparison::StartsWith && rule.value == "/";
@@ -29,7 +30,8 @@ fn split_query(target: &str) -> (&str, &str) {
     target.split_at(target.find('?').unwrap_or(target.len()))
 }
 
-/// A target whose path has canonical escapes and no dot segments. Encoded and repeated slashes stay, since they can carry meaning.
+/// A target whose path has canonical escapes and no dot segments. Encoded and repeated slashes stay, since
+/// they can carry meaning.
 pub(super) fn normalized(target: &str) -> Cow<'_, str> {
     let (path, query) = split_query(target);
     if !path.as_bytes().windows(2).any(|pair| matches!(pair, [_, b'%'] | [b'/', b'.'])) {
@@ -71,45 +73,46 @@ pub(super) fn decode(path: &str) -> String {
     percent_decode_str(path).decode_utf8_lossy().into_owned()
 }
 
-/// The decoded readings of a path; none if it has only the literal one.
-pub(super) fn readings(path: &str) -> Vec<String> {
+/// Returns the decoded interpretations of a path. The list is empty if the path is unambiguous.
+pub(super) fn interpretations(path: &str) -> Vec<String> {
     let is_ambiguous = |pair: &[u8]| matches!(pair, [_, b'%' | b'\\' | b';'] | [b'/', b'/' | b'.']);
     if !path.as_bytes().windows(2).any(is_ambiguous) {
         return Vec::new();
     }
     let decoded = decode(path);
-    let mut readings = Vec::new();
+    let mut paths = Vec::new();
     for merges_slashes in [false, true] {
         let resolve =
             |segments: &mut dyn Iterator<Item = String>| remove_dot_segments(segments, merges_slashes);
-        // Servlet containers drop path parameters, and Windows servers take a backslash for a slash.
-        let bare = |segment: &str| segment.split(';').next().unwrap_or_default().to_owned();
-        readings.extend([
+        // Servlet containers drop path parameters, and Windows servers treat a backslash as a slash.
+        let strip_parameters = |segment: &str| segment.split(';').next().unwrap_or_default().to_owned();
+        paths.extend([
             resolve(&mut path.split('/').map(decode)),
-            resolve(&mut path.split('/').map(|segment| decode(&bare(segment)))),
+            resolve(&mut path.split('/').map(|segment| decode(&strip_parameters(segment)))),
             resolve(&mut decoded.split('/').map(str::to_owned)),
             resolve(&mut decoded.split(['/', '\\']).map(str::to_owned)),
         ]);
     }
-    readings.push(decoded);
-    readings.sort_unstable();
-    readings.dedup();
-    readings
+    paths.push(decoded);
+    paths.sort_unstable();
+    paths.dedup();
+    paths
 }
 
 /// RFC 3986 §5.2.4.
 fn remove_dot_segments(segments: &mut dyn Iterator<Item = String>, merges_slashes: bool) -> String {
-    let (mut kept, mut ends_in_slash) = (Vec::new(), false);
+    let mut output = Vec::new();
+    let mut ends_in_slash = false;
     for segment in segments.skip(1) {
         ends_in_slash = matches!(segment.as_str(), "." | "..") || (merges_slashes && segment.is_empty());
         if segment == ".." {
-            kept.pop();
+            output.pop();
         } else if !ends_in_slash {
-            kept.push(segment);
+            output.push(segment);
         }
     }
-    kept.extend(ends_in_slash.then(String::new));
-    format!("/{}", kept.join("/"))
+    output.extend(ends_in_slash.then(String::new));
+    format!("/{}", output.join("/"))
 }
 
 #[cfg(test)]

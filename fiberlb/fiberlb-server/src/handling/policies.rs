@@ -1,7 +1,7 @@
-//! Routes requests by a listener's L7 policies. Pure.
+//! Routes requests by a listener's L7 policies. Does no I/O.
 //!
-//! The policies are compiled when the plan is made. For a request, its host and path are looked at once, and its headers and cookies only if
-//! some rule is about them.
+//! Policies are compiled when the plan is built. A request's host and path are parsed once, and its headers
+//! and cookies only if a rule refers to them.
 
 use std::{cell::LazyCell, ptr, sync::Arc};
 
@@ -11,23 +11,23 @@ use super::{
     identity::Identity,
     local_response::LocalResponse,
     normalize,
-    rule::{Names, Rule},
+    rule::{ReferencedNames, Rule},
     view::{View, host_name},
 };
 use crate::metadata::handling::{
     ActionRecord, PartRecord, PolicyRecord, RewriteRecord, RuleRecord, WeightedPoolRecord,
 };
 
-/// What stands in URLs for the host that a client has asked for.
-const HOST: &str = "{host}";
+/// The placeholder for the request's host in redirect URLs.
+const HOST_PLACEHOLDER: &str = "{host}";
 
 /// The policies of a listener that can match.
 #[derive(Debug)]
 pub(crate) struct Policies {
-    /// In the order in which they decide.
+    /// The compiled policies, in evaluation order.
     all: Vec<Policy>,
-    names: Names,
-    /// What they were made of.
+    names: ReferencedNames,
+    /// The records from which they were compiled.
     source: Vec<PolicyRecord>,
 }
 
@@ -39,25 +39,25 @@ struct Policy {
     action: ActionRecord,
 }
 
-/// The rules of a policy that rejects by path, for the other readings of a path.
+/// The rules of a policy that rejects by path, compiled for the raw and decoded interpretations of a path.
 #[derive(Debug)]
 struct RejectRules {
     raw: Vec<Rule>,
     decoded: Vec<Rule>,
 }
 
-/// Where a request goes that a policy matches.
+/// The action to take for a request that matches a policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Way<'p> {
-    /// To another pool.
+pub(crate) enum PolicyDecision<'p> {
+    /// Forward to this pool.
     Pool(Uuid),
-    /// To one of these pools, with this rewrite instead of the listener's.
+    /// Forward to one of these weighted pools, with this rewrite instead of the listener's.
     Split(&'p [WeightedPoolRecord], Option<Arc<RewriteRecord>>),
-    /// Nowhere.
-    Notice(LocalResponse),
+    /// Respond without contacting a member.
+    Respond(LocalResponse),
 }
 
-/// Two are equal if they are one.
+/// Compares by pointer identity.
 impl PartialEq for Policies {
     fn eq(&self, other: &Self) -> bool {
         ptr::eq(self, other)
@@ -67,19 +67,20 @@ impl PartialEq for Policies {
 impl Eq for Policies {}
 
 impl Policies {
-    /// Those of these records that can match; `None`: none can. `before` is what the same listener had until now.
-    pub(super) fn next(
-        before: Option<&Arc<Self>>,
+    /// Compiles the records that can match, or returns `None` if none can. Reuses `previous` if it is
+    /// unchanged.
+    pub(super) fn from_records(
+        previous: Option<&Arc<Self>>,
         records: &[PolicyRecord],
-        answers: impl Fn(Uuid) -> bool,
+        is_pool_enabled: impl Fn(Uuid) -> bool,
     ) -> Option<Arc<Self>> {
         let can_match =
             |record: &&PolicyRecord| record.is_enabled && record.rules.iter().any(|rule| rule.is_enabled);
         let mut source: Vec<PolicyRecord> = records.iter().filter(can_match).cloned().collect();
         source.retain_mut(|record| match &mut record.action {
-            ActionRecord::RedirectToPool { pool } => answers(*pool),
+            ActionRecord::RedirectToPool { pool } => is_pool_enabled(*pool),
             ActionRecord::Forward { pools, .. } => {
-                pools.retain(|share| share.weight > 0 && answers(share.pool));
+                pools.retain(|share| share.weight > 0 && is_pool_enabled(share.pool));
                 !pools.is_empty()
             }
             _ => true,
@@ -88,77 +89,81 @@ impl Policies {
         if source.is_empty() {
             return None;
         }
-        match before.filter(|before| before.source == source) {
-            Some(same) => Some(Arc::clone(same)),
+        match previous.filter(|previous| previous.source == source) {
+            Some(unchanged) => Some(Arc::clone(unchanged)),
             None => Some(Arc::new(Self::compile(source))),
         }
     }
 
     fn compile(source: Vec<PolicyRecord>) -> Self {
-        let (mut all, mut names) = (Vec::with_capacity(source.len()), Names::default());
+        let mut all = Vec::with_capacity(source.len());
+        let mut names = ReferencedNames::default();
         for record in &source {
             match Policy::compile(record, &mut names) {
                 Ok(policy) => all.push(policy),
-                // They were compiled before they were written, but maybe by a process that knows more.
+                // The policy compiled before it was stored, but possibly in a newer release.
                 Err(error) => tracing::error!(policy = %record.id, error, "skipping an invalid policy"),
             }
         }
         Self { all, names, source }
     }
 
-    /// Where a request goes; `None`: to the default pool. `target` is its path with the query, and `identity` that of its client.
-    pub(crate) fn way<'a>(
+    /// Returns the action of the first matching policy, or `None` for the default pool. `target` is the path
+    /// with its query, and `identity` describes the client's certificate.
+    pub(crate) fn evaluate<'a>(
         &self,
         host: &str,
         target: &'a str,
         headers: impl Iterator<Item = (&'a str, &'a [u8])>,
         identity: &'a Identity,
-    ) -> Option<Way<'_>> {
+    ) -> Option<PolicyDecision<'_>> {
         let normalized = normalize::normalized(target);
         let raw = View::new(host, target, headers, &self.names, identity);
         let raw_path = raw.path;
         let view = View { path: normalized.split('?').next().unwrap_or_default(), ..raw };
-        let readings = LazyCell::new(|| {
-            let mut readings = normalize::readings(raw_path);
+        let alternatives = LazyCell::new(|| {
+            let mut alternatives = normalize::interpretations(raw_path);
             if view.path != raw_path {
-                readings.extend(normalize::readings(view.path));
+                alternatives.extend(normalize::interpretations(view.path));
             }
-            readings
+            alternatives
         });
         let all_match = |rules: &[Rule], view: &View<'_>| rules.iter().all(|rule| rule.matches(view));
         let matches_path = |rules: &[Rule], path: &str| all_match(rules, &View { path, ..view.clone() });
         let rejects = |rules: &RejectRules| {
-            !readings.is_empty()
+            !alternatives.is_empty()
                 && (matches_path(&rules.raw, raw_path)
-                    || readings.iter().any(|path| matches_path(&rules.decoded, path)))
+                    || alternatives.iter().any(|path| matches_path(&rules.decoded, path)))
         };
         let matches = |policy: &&Policy| {
             all_match(&policy.rules, &view) || policy.reject_rules.as_ref().is_some_and(rejects)
         };
         let policy = self.all.iter().find(matches)?;
         Some(match &policy.action {
-            ActionRecord::RedirectToPool { pool } => Way::Pool(*pool),
-            ActionRecord::Forward { pools, .. } => Way::Split(pools, policy.rewrite.clone()),
-            ActionRecord::Reject => Way::Notice(LocalResponse::forbidden()),
-            ActionRecord::RedirectToUrl { url, status } => Way::Notice(redirect(*status, url, "", host)),
+            ActionRecord::RedirectToPool { pool } => PolicyDecision::Pool(*pool),
+            ActionRecord::Forward { pools, .. } => PolicyDecision::Split(pools, policy.rewrite.clone()),
+            ActionRecord::Reject => PolicyDecision::Respond(LocalResponse::forbidden()),
+            ActionRecord::RedirectToUrl { url, status } => {
+                PolicyDecision::Respond(redirect(*status, url, "", host))
+            }
             ActionRecord::RedirectPrefix { prefix, status } => {
-                // `*` is no path.
+                // The target `*` is not a path.
                 let path = if target.starts_with('/') { target } else { "" };
                 let prefix = prefix.strip_suffix('/').unwrap_or(prefix);
-                Way::Notice(redirect(*status, prefix, path, host))
+                PolicyDecision::Respond(redirect(*status, prefix, path, host))
             }
         })
     }
 }
 
 impl Policy {
-    fn compile(record: &PolicyRecord, names: &mut Names) -> Result<Self, String> {
+    fn compile(record: &PolicyRecord, names: &mut ReferencedNames) -> Result<Self, String> {
         let enabled = || record.rules.iter().filter(|rule| rule.is_enabled);
-        let is_of_path = |rule: &RuleRecord| matches!(rule.part, PartRecord::Path | PartRecord::FileType);
-        let mut compile = |spelling: fn(&str) -> String| {
-            enabled().map(|rule| Rule::new(rule, names, spelling)).collect::<Result<Vec<_>, _>>()
+        let is_path_rule = |rule: &RuleRecord| matches!(rule.part, PartRecord::Path | PartRecord::FileType);
+        let mut compile = |transform: fn(&str) -> String| {
+            enabled().map(|rule| Rule::new(rule, names, transform)).collect::<Result<Vec<_>, _>>()
         };
-        let rejects_by_path = record.action == ActionRecord::Reject && enabled().any(is_of_path);
+        let rejects_by_path = record.action == ActionRecord::Reject && enabled().any(is_path_rule);
         Ok(Self {
             reject_rules: match rejects_by_path {
                 true => {
@@ -177,7 +182,8 @@ impl Policy {
     }
 }
 
-/// Octavia's order, which it has from HAProxy: rejections, redirects, pools. Among equals, it is that of their positions.
+/// The evaluation order that Octavia inherits from HAProxy: rejections, redirects, then pools. Position
+/// breaks ties.
 fn rank(action: &ActionRecord) -> u8 {
     match action {
         ActionRecord::Reject => 0,
@@ -186,12 +192,12 @@ fn rank(action: &ActionRecord) -> u8 {
     }
 }
 
-/// Sends a client to a URL with a path behind it.
+/// Redirects to `url` with `path` appended, substituting the host placeholder.
 fn redirect(status: u16, url: &str, path: &str, host: &str) -> LocalResponse {
-    match url.split_once(HOST) {
+    match url.split_once(HOST_PLACEHOLDER) {
         Some(_) if host.is_empty() => LocalResponse::without_host(),
-        Some((before, behind)) => {
-            LocalResponse::redirect(status, &format!("{before}{}{behind}{path}", host_name(host)))
+        Some((before, after)) => {
+            LocalResponse::redirect(status, &format!("{before}{}{after}{path}", host_name(host)))
         }
         None => LocalResponse::redirect(status, &format!("{url}{path}")),
     }

@@ -1,4 +1,4 @@
-//! Header rules and path prefixes. Pure. `head` applies them to requests.
+//! Header rules and path prefix stripping, which `head` applies to requests. Does no I/O.
 
 use std::sync::Arc;
 
@@ -14,16 +14,17 @@ pub(crate) fn is_same_header(name: &[u8], other: &str) -> bool {
     name.len() == other.len() && name.iter().copied().map(fold).eq(other.bytes().map(fold))
 }
 
-/// `new`, and the rules of `base` for other headers.
+/// Merges two rule lists. A rule in `new` replaces the rules in `base` for the same header.
 pub(crate) fn override_rules(base: &[HeaderRuleRecord], new: &[HeaderRuleRecord]) -> Vec<HeaderRuleRecord> {
-    let kept =
+    let retained =
         base.iter().filter(|old| !new.iter().any(|rule| is_same_header(old.name.as_bytes(), &rule.name)));
-    kept.chain(new).cloned().collect()
+    retained.chain(new).cloned().collect()
 }
 
-/// A listener's policies, with its own rewrite merged into theirs.
-pub(super) fn inherited(listener: &HandlingRecord) -> Vec<PolicyRecord> {
-    let (base, mut policies) = (&listener.rewrite, listener.policies.clone());
+/// Returns a listener's policies, with the listener's rewrite merged into each policy's.
+pub(super) fn merge_into_policies(listener: &HandlingRecord) -> Vec<PolicyRecord> {
+    let base = &listener.rewrite;
+    let mut policies = listener.policies.clone();
     for policy in &mut policies {
         if let ActionRecord::Forward { rewrite, .. } = &mut policy.action {
             rewrite.request_headers = override_rules(&base.request_headers, &rewrite.request_headers);
@@ -37,7 +38,7 @@ pub(super) fn inherited(listener: &HandlingRecord) -> Vec<PolicyRecord> {
 }
 
 impl RewriteRecord {
-    /// `None` if it changes nothing.
+    /// Returns a shareable copy, or `None` if the rewrite changes nothing.
     pub(super) fn shared(&self) -> Option<Arc<Self>> {
         (*self != Self::default()).then(|| Arc::new(self.clone()))
     }

@@ -1,4 +1,4 @@
-//! Rules, ready to be compared with requests.
+//! Compiled L7 rules.
 
 use memchr::memmem::Finder;
 use regex::bytes::{Regex, RegexBuilder};
@@ -9,14 +9,14 @@ use super::{
 };
 use crate::metadata::handling::{Comparison, PartRecord, RuleRecord};
 
-/// Most that a compiled expression takes, and the most steps that it takes for each byte of a request.
+/// The size limit of a compiled regex, which also bounds the work per byte of a request.
 const REGEX_BYTES_MAX: usize = 32 << 10;
-/// Memory for what each worker has found out about an expression.
+/// The size of each worker's lazy DFA cache for one regex.
 const REGEX_CACHE_BYTES: usize = 64 << 10;
 
-/// What headers and cookies rules look at, by their names.
+/// The names of the headers and cookies that rules refer to.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct ReferencedNames {
     pub(super) headers: Vec<String>,
     pub(super) cookies: Vec<String>,
 }
@@ -24,45 +24,43 @@ pub(super) struct Names {
 #[derive(Debug)]
 pub(super) struct Rule {
     part: Part,
-    test: Test,
+    matcher: Matcher,
     is_inverted: bool,
 }
 
 #[derive(Debug)]
 enum Part {
     HostName,
-    /// With its port.
+    /// The host including its port.
     Host,
     Path,
     FileType,
-    /// By its place among the names.
+    /// An index into the referenced header names.
     Header(usize),
-    /// As above.
+    /// An index into the referenced cookie names.
     Cookie(usize),
     HasCertificate,
     VerifyResult,
-    /// By its name.
+    /// The name of an attribute in the client certificate's subject.
     SubjectField(String),
 }
 
 #[derive(Debug)]
-enum Test {
+enum Matcher {
     Equal(Vec<u8>),
-    Start(Vec<u8>),
-    End(Vec<u8>),
-    Within(Box<Finder<'static>>),
+    Prefix(Vec<u8>),
+    Suffix(Vec<u8>),
+    Substring(Box<Finder<'static>>),
     Regex(Regex),
 }
 
 impl Rule {
-    /// Compiles a rule, and adds to `names` what it looks at. `spelling` converts a literal path to the form that it is compared with.
-    ///
-    /// # Errors
-    /// What is wrong with its regular expression.
+    /// Compiles a rule, and registers its header or cookie in `names`. `transform` converts a literal path to
+    /// the form in which it is compared. Fails if the rule's regex is invalid.
     pub(super) fn new(
         record: &RuleRecord,
-        names: &mut Names,
-        spelling: fn(&str) -> String,
+        names: &mut ReferencedNames,
+        transform: fn(&str) -> String,
     ) -> Result<Self, String> {
         let is_host = record.part == PartRecord::HostName;
         let part = match &record.part {
@@ -72,71 +70,73 @@ impl Rule {
             PartRecord::HostName => Part::HostName,
             PartRecord::Path => Part::Path,
             PartRecord::FileType => Part::FileType,
-            PartRecord::Header(name) => Part::Header(place(&mut names.headers, name.to_ascii_lowercase())),
-            PartRecord::Cookie(name) => Part::Cookie(place(&mut names.cookies, name.clone())),
+            PartRecord::Header(name) => Part::Header(intern(&mut names.headers, name.to_ascii_lowercase())),
+            PartRecord::Cookie(name) => Part::Cookie(intern(&mut names.cookies, name.clone())),
             PartRecord::HasCertificate => Part::HasCertificate,
             PartRecord::VerifyResult => Part::VerifyResult,
             PartRecord::SubjectField(name) => Part::SubjectField(name.clone()),
         };
-        let is_one_word = is_host || record.part == PartRecord::HasCertificate;
+        let ignores_case = is_host || record.part == PartRecord::HasCertificate;
         let value = match record.comparison {
             Comparison::EqualTo | Comparison::EndsWith if is_host => canonical_host(&record.value),
-            _ if is_one_word => record.value.to_ascii_lowercase(),
-            _ if matches!(part, Part::Path | Part::FileType) => spelling(&record.value),
+            _ if ignores_case => record.value.to_ascii_lowercase(),
+            _ if matches!(part, Part::Path | Part::FileType) => transform(&record.value),
             _ => record.value.clone(),
         };
-        let test = match record.comparison {
-            Comparison::EqualTo => Test::Equal(value.into_bytes()),
-            Comparison::StartsWith => Test::Start(value.into_bytes()),
-            Comparison::EndsWith => Test::End(value.into_bytes()),
-            Comparison::Contains => Test::Within(Finder::new(value.as_bytes()).into_owned().into()),
-            // In lower case `\W` would mean something else.
-            Comparison::Regex => Test::Regex(regex(&record.value, is_host)?),
+        let matcher = match record.comparison {
+            Comparison::EqualTo => Matcher::Equal(value.into_bytes()),
+            Comparison::StartsWith => Matcher::Prefix(value.into_bytes()),
+            Comparison::EndsWith => Matcher::Suffix(value.into_bytes()),
+            Comparison::Contains => Matcher::Substring(Finder::new(value.as_bytes()).into_owned().into()),
+            // Use the original value: lowercasing would turn `\W` into `\w`.
+            Comparison::Regex => Matcher::Regex(compile_regex(&record.value, is_host)?),
         };
-        Ok(Self { part, test, is_inverted: record.is_inverted })
+        Ok(Self { part, matcher, is_inverted: record.is_inverted })
     }
 
     pub(super) fn matches(&self, request: &View<'_>) -> bool {
-        let holds = |value: &[u8]| self.test.holds(value);
+        let matches = |value: &[u8]| self.matcher.matches(value);
         let identity = request.identity;
         let is_match = match &self.part {
-            Part::HostName => holds(request.host_name().as_bytes()),
-            Part::Host => holds(request.host.as_bytes()),
-            Part::Path => holds(request.path.as_bytes()),
-            Part::FileType => request.file_type().is_some_and(|file_type| holds(file_type.as_bytes())),
-            Part::Header(place) => {
-                View::values(&request.headers, *place).any(|value| self.test.holds_for_list(value))
+            Part::HostName => matches(request.host_name().as_bytes()),
+            Part::Host => matches(request.host.as_bytes()),
+            Part::Path => matches(request.path.as_bytes()),
+            Part::FileType => request.file_type().is_some_and(|file_type| matches(file_type.as_bytes())),
+            Part::Header(index) => {
+                View::values(&request.headers, *index).any(|value| self.matcher.matches_list(value))
             }
-            Part::Cookie(place) => View::values(&request.cookies, *place).any(holds),
-            Part::HasCertificate => holds(identity.has_certificate.to_string().as_bytes()),
-            Part::VerifyResult => holds(VERIFIED.as_bytes()),
-            Part::SubjectField(name) => identity.field(name).is_some_and(|value| holds(value.as_bytes())),
+            Part::Cookie(index) => View::values(&request.cookies, *index).any(matches),
+            Part::HasCertificate => matches(identity.has_certificate.to_string().as_bytes()),
+            Part::VerifyResult => matches(VERIFIED.as_bytes()),
+            Part::SubjectField(name) => {
+                identity.subject_field(name).is_some_and(|value| matches(value.as_bytes()))
+            }
         };
         is_match != self.is_inverted
     }
 }
 
-impl Test {
-    fn holds(&self, value: &[u8]) -> bool {
+impl Matcher {
+    fn matches(&self, value: &[u8]) -> bool {
         match self {
-            Self::Equal(wanted) => value == wanted,
-            Self::Start(wanted) => value.starts_with(wanted),
-            Self::End(wanted) => value.ends_with(wanted),
-            Self::Within(wanted) => wanted.find(value).is_some(),
-            Self::Regex(wanted) => wanted.is_match(value),
+            Self::Equal(pattern) => value == pattern,
+            Self::Prefix(pattern) => value.starts_with(pattern),
+            Self::Suffix(pattern) => value.ends_with(pattern),
+            Self::Substring(pattern) => pattern.find(value).is_some(),
+            Self::Regex(pattern) => pattern.is_match(value),
         }
     }
 
-    /// Whether it holds for all of a header, or for one value of a list.
-    fn holds_for_list(&self, value: &[u8]) -> bool {
+    /// True if the whole header value matches, or any of its comma-separated elements.
+    fn matches_list(&self, value: &[u8]) -> bool {
         let mut values = value.split(|byte| *byte == b',');
-        self.holds(value) || (value.contains(&b',') && values.any(|value| self.holds(value.trim_ascii())))
+        self.matches(value) || (value.contains(&b',') && values.any(|value| self.matches(value.trim_ascii())))
     }
 }
 
-/// Where a name is. A new one is behind the others.
-fn place(names: &mut Vec<String>, name: String) -> usize {
-    names.iter().position(|known| *known == name).unwrap_or_else(|| {
+/// Returns the index of `name`, appending it if it is new.
+fn intern(names: &mut Vec<String>, name: String) -> usize {
+    names.iter().position(|existing| *existing == name).unwrap_or_else(|| {
         names.push(name);
         names.len() - 1
     })
@@ -146,21 +146,18 @@ fn has_port(host: &str) -> bool {
     host_name(host).len() < host.len()
 }
 
-/// Compiles a regular expression.
-///
-/// # Errors
-/// What is wrong with it.
-pub(crate) fn regex(text: &str, ignores_case: bool) -> Result<Regex, String> {
-    let built = RegexBuilder::new(text)
-        // What is sent is no Unicode, and its classes would be thousands of bytes each.
+/// Compiles a regular expression within the size limits. The error is a one-line message for users.
+pub(crate) fn compile_regex(text: &str, ignores_case: bool) -> Result<Regex, String> {
+    let result = RegexBuilder::new(text)
+        // Requests are bytes, not Unicode, and each Unicode class would take thousands of bytes.
         .unicode(false)
         .case_insensitive(ignores_case)
         .size_limit(REGEX_BYTES_MAX)
         .dfa_size_limit(REGEX_CACHE_BYTES)
         .build();
-    built.map_err(|error| match error {
+    result.map_err(|error| match error {
         regex::Error::CompiledTooBig(_) => "it is too complex".to_owned(),
-        // A drawing of where it is wrong comes first.
+        // Keep only the last line. The earlier ones are a diagram of the error's position.
         error => {
             error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned()
         }

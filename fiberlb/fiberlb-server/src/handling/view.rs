@@ -1,20 +1,20 @@
-//! Requests as rules look at them: read once, however many rules there are.
+//! A view of a request for rule matching. It is parsed once, however many rules there are.
 
-use super::{identity::Identity, rule::Names};
+use super::{identity::Identity, rule::ReferencedNames};
 use crate::cookies;
 
-/// The parts of a request that some rule is about.
+/// The parts of a request that rules refer to.
 #[derive(Debug, Clone)]
 pub(super) struct View<'a> {
-    /// In lower case, with the port if the client has named one.
+    /// The host in lower case, with the port if the client sent one.
     pub(super) host: String,
-    /// Without the query.
+    /// The path, without the query.
     pub(super) path: &'a str,
-    /// Each with the place of its name.
+    /// Header values, each with the index of its name in [`ReferencedNames`].
     pub(super) headers: Vec<(usize, &'a [u8])>,
-    /// As above.
+    /// Cookie values, each with the index of its name in [`ReferencedNames`].
     pub(super) cookies: Vec<(usize, &'a [u8])>,
-    /// Who sends it.
+    /// The client's certificate details.
     pub(super) identity: &'a Identity,
 }
 
@@ -23,7 +23,7 @@ impl<'a> View<'a> {
         host: &str,
         target: &'a str,
         headers: impl Iterator<Item = (&'a str, &'a [u8])>,
-        names: &Names,
+        names: &ReferencedNames,
         identity: &'a Identity,
     ) -> Self {
         let path = target.split_once('?').map_or(target, |(path, _query)| path);
@@ -33,13 +33,16 @@ impl<'a> View<'a> {
             return view;
         }
         for (name, value) in headers {
-            if let Some(place) = names.headers.iter().position(|wanted| wanted.eq_ignore_ascii_case(name)) {
-                view.headers.push((place, value));
+            if let Some(index) =
+                names.headers.iter().position(|referenced| referenced.eq_ignore_ascii_case(name))
+            {
+                view.headers.push((index, value));
             }
             if !names.cookies.is_empty() && name.eq_ignore_ascii_case("cookie") {
-                let place = |name: &[u8]| names.cookies.iter().position(|wanted| wanted.as_bytes() == name);
-                let cookies = cookies::sent(value);
-                view.cookies.extend(cookies.filter_map(|(name, value)| Some((place(name)?, value))));
+                let index_of =
+                    |name: &[u8]| names.cookies.iter().position(|referenced| referenced.as_bytes() == name);
+                let cookies = cookies::parse_cookie_header(value);
+                view.cookies.extend(cookies.filter_map(|(name, value)| Some((index_of(name)?, value))));
             }
         }
         view
@@ -49,15 +52,15 @@ impl<'a> View<'a> {
         host_name(&self.host)
     }
 
-    /// What is behind the last dot of the path's last part.
+    /// Returns the file extension of the last path segment.
     pub(super) fn file_type(&self) -> Option<&'a str> {
         let (_, name) = self.path.rsplit_once('/')?;
         name.rsplit_once('.').map(|(_, file_type)| file_type)
     }
 
-    /// The values of the name at this place.
-    pub(super) fn values(all: &[(usize, &'a [u8])], place: usize) -> impl Iterator<Item = &'a [u8]> {
-        all.iter().filter(move |(other, _)| *other == place).map(|(_, value)| *value)
+    /// Returns the values of the header or cookie whose name has this index.
+    pub(super) fn values(entries: &[(usize, &'a [u8])], index: usize) -> impl Iterator<Item = &'a [u8]> {
+        entries.iter().filter(move |(other, _)| *other == index).map(|(_, value)| *value)
     }
 }
 
@@ -72,7 +75,7 @@ pub(super) fn canonical_host(host: &str) -> String {
 
 /// A host without its port.
 pub(crate) fn host_name(host: &str) -> &str {
-    // An address of IPv6 has colons of its own, in brackets.
+    // An IPv6 literal has colons inside its brackets.
     let end = host.rfind(']').map_or(0, |end| end + 1);
     host[end..].find(':').map_or(host, |colon| &host[..end + colon])
 }

@@ -1,6 +1,7 @@
-//! Next hops.
+//! A cache of the next hops to members.
 //!
-//! How members are reached, asked of the kernel anew every few seconds: they may get another network card, and routes may change.
+//! Entries are refreshed from the kernel every few seconds, because routes and the members' MAC addresses can
+//! change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,39 +11,38 @@ use std::{
 
 use fiberlb_xdp::{Hop, Interface};
 
-/// How long an answer is believed.
-const KNOWN_FOR: Duration = Duration::from_secs(5);
-/// The same if there was none.
-const UNKNOWN_FOR: Duration = Duration::from_millis(500);
-/// Questions at a time, each of which takes some ten microseconds.
-const QUESTIONS_MAX: usize = 512;
+/// How long a resolved next hop is cached.
+const RESOLVED_TTL: Duration = Duration::from_secs(5);
+/// How long a failed lookup is cached.
+const UNRESOLVED_TTL: Duration = Duration::from_millis(500);
+/// The most lookups in one refresh. Each takes about ten microseconds.
+const LOOKUPS_MAX: usize = 512;
 
 #[derive(Debug, Default)]
-pub(super) struct NextHops(BTreeMap<IpAddr, Way>);
+pub(super) struct NextHops(BTreeMap<IpAddr, CachedHop>);
 
 #[derive(Debug)]
-struct Way {
+struct CachedHop {
     hop: Option<Hop>,
-    /// When it is asked for again.
-    until: Instant,
+    expires_at: Instant,
 }
 
 impl NextHops {
-    /// Finds the ways to these addresses, as far as they are new or old, and forgets all others.
-    pub(super) fn follow(&mut self, addresses: &BTreeSet<IpAddr>, interfaces: &[Interface]) {
+    /// Resolves the `addresses` that are new or expired, and evicts all addresses that are not listed.
+    pub(super) fn refresh(&mut self, addresses: &BTreeSet<IpAddr>, interfaces: &[Interface]) {
         let now = Instant::now();
         self.0.retain(|address, _| addresses.contains(address));
-        let is_due = |address: &&IpAddr| self.0.get(*address).is_none_or(|way| way.until <= now);
-        let due: Vec<IpAddr> = addresses.iter().filter(is_due).take(QUESTIONS_MAX).copied().collect();
+        let is_due = |address: &&IpAddr| self.0.get(*address).is_none_or(|cached| cached.expires_at <= now);
+        let due: Vec<IpAddr> = addresses.iter().filter(is_due).take(LOOKUPS_MAX).copied().collect();
         for address in due {
-            // Without a route there is no way, as without an answer.
+            // A missing route is treated like an unresolved neighbour.
             let hop = Hop::find(address, interfaces).ok().flatten();
-            let until = now + if hop.is_some() { KNOWN_FOR } else { UNKNOWN_FOR };
-            self.0.insert(address, Way { hop, until });
+            let expires_at = now + if hop.is_some() { RESOLVED_TTL } else { UNRESOLVED_TTL };
+            self.0.insert(address, CachedHop { hop, expires_at });
         }
     }
 
-    pub(super) fn to(&self, address: IpAddr) -> Option<Hop> {
+    pub(super) fn get(&self, address: IpAddr) -> Option<Hop> {
         self.0.get(&address)?.hop
     }
 }

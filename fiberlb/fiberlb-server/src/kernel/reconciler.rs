@@ -10,7 +10,9 @@ use std::{
 };
 
 use fiberlb_balance::Member;
-use fiberlb_xdp::{Counted, Error, Interface, Kernel, MEMBERS_MAX, SERVICES_MAX, Seat, Service, interfaces};
+use fiberlb_xdp::{
+    Error, Interface, Kernel, MEMBERS_MAX, SERVICES_MAX, Service, ServiceCounters, ServiceMember, interfaces,
+};
 use metadata_store::Version;
 use photon_runtime::errors::chain;
 use uuid::Uuid;
@@ -23,94 +25,103 @@ use crate::{
     workers::Scoreboard,
 };
 
-/// Between two looks at counters and interfaces.
-const SLOWLY: Duration = Duration::from_secs(1);
-/// Between two attempts when something fails. To load the program takes a tenth of a second.
-const AGAIN: Duration = Duration::from_secs(10);
-/// The kernel counts beside the workers, as one of them.
-const WORKER: usize = usize::MAX;
+/// How often counters and interfaces are read.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after a failure. It is long because loading the program takes about 100 ms.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The pseudo worker index under which the kernel's counters appear on the scoreboard.
+const KERNEL_WORKER_INDEX: usize = usize::MAX;
 
 #[derive(Debug)]
 pub(super) struct KernelReconciler {
-    folder: PathBuf,
+    pin_dir: PathBuf,
     reports: Reports,
-    board: Scoreboard,
+    scoreboard: Scoreboard,
     verdicts: Verdicts,
     kernel: Option<Kernel>,
     plan: Arc<Plan>,
-    /// By their listeners.
-    services: BTreeMap<Uuid, Served>,
-    /// Why the kernel does not balance the packets of some listeners.
-    refused: BTreeMap<Uuid, String>,
-    /// When it last failed altogether, and why.
-    failed: Option<(Instant, String)>,
-    /// What people know of it.
-    told: BTreeMap<Uuid, String>,
-    ways: NextHops,
+    /// The kernel-balanced services, by listener id.
+    services: BTreeMap<Uuid, KernelListener>,
+    /// The listeners that request the kernel path but cannot use it, with the reason.
+    ineligible: BTreeMap<Uuid, String>,
+    /// The time and message of the last update, if it failed.
+    last_failure: Option<(Instant, String)>,
+    /// The fallback reasons last reported, by listener id.
+    reported: BTreeMap<Uuid, String>,
+    next_hops: NextHops,
     interfaces: Vec<Interface>,
-    /// Where the program runs.
+    /// The interfaces to which the program is attached.
     attached: Vec<Interface>,
-    /// When the next slow things are to be done.
-    slow_at: Instant,
+    /// When counters and interfaces are next read.
+    next_poll_at: Instant,
 }
 
 /// A listener whose packets the kernel balances.
 #[derive(Debug)]
-struct Served {
+struct KernelListener {
     service: Service,
     pool: Arc<Pool>,
-    /// Where the address is at the moment, or may come.
+    /// The interface on which a floating address is assigned, or may be after a failover.
     interface: Option<String>,
-    /// Maglev's table, and whether it is that of the backups.
-    places: (bool, Arc<[u16]>),
-    counted: Option<Counted>,
+    /// Whether the table was built for the backup members, and the Maglev table itself.
+    maglev: (bool, Arc<[u16]>),
+    last_counters: Option<ServiceCounters>,
 }
 
 impl KernelReconciler {
-    pub(super) fn new(folder: PathBuf, reports: Reports, board: Scoreboard, verdicts: Verdicts) -> Self {
+    pub(super) fn new(
+        pin_dir: PathBuf,
+        reports: Reports,
+        scoreboard: Scoreboard,
+        verdicts: Verdicts,
+    ) -> Self {
         Self {
-            folder,
+            pin_dir,
             reports,
-            board,
+            scoreboard,
             verdicts,
             kernel: None,
             plan: Arc::default(),
             services: BTreeMap::new(),
-            refused: BTreeMap::new(),
-            failed: None,
-            told: BTreeMap::new(),
-            ways: NextHops::default(),
+            ineligible: BTreeMap::new(),
+            last_failure: None,
+            reported: BTreeMap::new(),
+            next_hops: NextHops::default(),
             interfaces: Vec::new(),
             attached: Vec::new(),
-            slow_at: Instant::now(),
+            next_poll_at: Instant::now(),
         }
     }
 
-    /// Does what there is to do by a plan and by how members are now. Returns whether there will be more without another plan.
+    /// Syncs the kernel's tables with the plan and the current member health. Returns true if it must be
+    /// called again periodically, even without a new plan.
     pub(super) fn step(&mut self, plan: &Arc<Plan>) -> bool {
-        // The empty plan at the beginning says nothing of the listeners that there are.
+        // The initial plan is empty only because the records are not loaded yet.
         if plan.version == Version::ABSENT {
             return false;
         }
         if !Arc::ptr_eq(plan, &self.plan) {
-            self.follow(plan);
+            self.apply_plan(plan);
         }
-        // What an old process has left is looked through once, also if nobody wants it any more.
-        let is_needed = !self.services.is_empty() || self.kernel.is_some() || self.folder.exists();
-        let rests = self.failed.as_ref().is_some_and(|(failed, _)| failed.elapsed() < AGAIN);
-        if is_needed && !rests {
-            self.failed = self.write().err().map(|error| (Instant::now(), chain(&error).to_string()));
+        // Tables left by a previous process must be cleaned up, even if no listener uses the kernel path now.
+        let is_needed = !self.services.is_empty() || self.kernel.is_some() || self.pin_dir.exists();
+        let is_backing_off =
+            self.last_failure.as_ref().is_some_and(|(failed_at, _)| failed_at.elapsed() < RETRY_INTERVAL);
+        if is_needed && !is_backing_off {
+            self.last_failure =
+                self.sync_tables().err().map(|error| (Instant::now(), chain(&error).to_string()));
         }
-        let mut told = self.refused.clone();
-        if let Some((_, why)) = &self.failed {
-            told.extend(self.services.keys().map(|id| (*id, why.clone())));
+        let mut fallbacks = self.ineligible.clone();
+        if let Some((_, reason)) = &self.last_failure {
+            fallbacks.extend(self.services.keys().map(|id| (*id, reason.clone())));
         }
-        self.tell(told);
+        self.report_fallbacks(fallbacks);
         !self.services.is_empty()
     }
 
-    /// New clients go by the ordinary path from now on, whose sockets close with the process. Connections go on.
-    pub(super) fn end(mut self) {
+    /// Removes all services, so that new clients take the userspace path, whose sockets close with the
+    /// process. Existing connections continue.
+    pub(super) fn shut_down(mut self) {
         if let Some(kernel) = &mut self.kernel
             && let Err(error) = kernel.retain(&[])
         {
@@ -118,147 +129,155 @@ impl KernelReconciler {
         }
     }
 
-    fn follow(&mut self, plan: &Arc<Plan>) {
-        let mut before = mem::take(&mut self.services);
-        self.refused.clear();
-        let mut members = 0;
-        for (at, listener) in plan.listeners.iter().chain(&plan.datagrams) {
+    fn apply_plan(&mut self, plan: &Arc<Plan>) {
+        let mut previous = mem::take(&mut self.services);
+        self.ineligible.clear();
+        let mut member_count = 0;
+        for (address, listener) in plan.listeners.iter().chain(&plan.udp_listeners) {
             if listener.kernel_path.is_none() {
                 continue;
             }
-            let floating = plan.addresses.get(&at.ip());
-            let made = service(*at, listener, floating.is_some());
-            members += listener.pool.as_ref().map_or(0, |pool| pool.members.members().count());
-            let is_full = self.services.len() >= SERVICES_MAX || members > MEMBERS_MAX;
-            let made = if is_full { Err("there are too many listeners and members") } else { made };
-            let is_everywhere = floating.is_some_and(|floating| floating.announcement == Announcement::Bgp);
-            let made = match listener.kernel_path {
-                // Members answer to the load balancer's address, and so to any of the machines.
-                Some(KernelPath::Nat) if is_everywhere => Err("it has an anycast address"),
-                _ if listener.is_tcp && plan.routers.contains_key(at) => {
+            let floating = plan.addresses.get(&address.ip());
+            let result = service(*address, listener, floating.is_some());
+            member_count += listener.pool.as_ref().map_or(0, |pool| pool.members.members().count());
+            let is_full = self.services.len() >= SERVICES_MAX || member_count > MEMBERS_MAX;
+            let result = if is_full { Err("there are too many listeners and members") } else { result };
+            let is_anycast = floating.is_some_and(|floating| floating.announcement == Announcement::Bgp);
+            let result = match listener.kernel_path {
+                // With NAT, members reply to the load balancer's address, and anycast may deliver that to any
+                // node.
+                Some(KernelPath::Nat) if is_anycast => Err("it has an anycast address"),
+                _ if listener.is_tcp && plan.routers.contains_key(address) => {
                     Err("its port is routed by host name")
                 }
-                _ => made,
+                _ => result,
             };
-            match (made, &listener.pool) {
+            match (result, &listener.pool) {
                 (Ok(service), Some(pool)) => {
                     let interface = floating.map(|floating| floating.interface.clone());
-                    let served = Served::next(before.remove(&listener.id), service, pool, interface);
-                    self.services.insert(listener.id, served);
+                    let entry = KernelListener::new(previous.remove(&listener.id), service, pool, interface);
+                    self.services.insert(listener.id, entry);
                 }
                 (Ok(_), None) => {}
-                (Err(why), _) => drop(self.refused.insert(listener.id, why.to_owned())),
+                (Err(reason), _) => drop(self.ineligible.insert(listener.id, reason.to_owned())),
             }
         }
         self.plan = Arc::clone(plan);
     }
 
-    fn write(&mut self) -> Result<(), Error> {
-        let is_slow = self.slow_at <= Instant::now();
-        if is_slow {
-            self.slow_at = Instant::now() + SLOWLY;
+    fn sync_tables(&mut self) -> Result<(), Error> {
+        let is_poll_due = self.next_poll_at <= Instant::now();
+        if is_poll_due {
+            self.next_poll_at = Instant::now() + POLL_INTERVAL;
             self.interfaces = interfaces()?;
         }
-        let members = self.services.values().flat_map(|served| served.pool.members.members());
+        let members = self.services.values().flat_map(|entry| entry.pool.members.members());
         let members: BTreeSet<IpAddr> = members.map(|(member, _)| member.target.address.ip()).collect();
-        self.ways.follow(&members, &self.interfaces);
+        self.next_hops.refresh(&members, &self.interfaces);
         if self.kernel.is_none() {
-            self.kernel = Some(Kernel::open(&self.folder)?);
+            self.kernel = Some(Kernel::open(&self.pin_dir)?);
         }
         let Some(kernel) = &mut self.kernel else { return Ok(()) };
-        for served in self.services.values_mut() {
-            if served.places.0 != served.pool.members.is_on_backups() {
-                served.places = places_of(&served.pool);
+        for entry in self.services.values_mut() {
+            if entry.maglev.0 != entry.pool.members.is_on_backups() {
+                entry.maglev = maglev_table(&entry.pool);
             }
-            kernel.put(&served.service, &seats(&served.pool, &self.ways), &served.places.1)?;
+            kernel.put(&entry.service, &kernel_members(&entry.pool, &self.next_hops), &entry.maglev.1)?;
         }
-        let services: Vec<Service> = self.services.values().map(|served| served.service).collect();
+        let services: Vec<Service> = self.services.values().map(|entry| entry.service).collect();
         kernel.retain(&services)?;
-        if !is_slow {
+        if !is_poll_due {
             return Ok(());
         }
-        let needed = needed(&self.interfaces, &self.services, &members, &self.ways);
-        // Without any services, the connections that are left go on.
-        if !services.is_empty() && needed != self.attached {
-            let form = kernel.attach(&needed)?;
-            tracing::info!(?form, interfaces = needed.len(), "packets are balanced in the kernel");
-            self.attached = needed;
+        let required = interfaces_to_attach(&self.interfaces, &self.services, &members, &self.next_hops);
+        // With no services left, stay attached so that the remaining connections continue.
+        if !services.is_empty() && required != self.attached {
+            let form = kernel.attach(&required)?;
+            tracing::info!(?form, interfaces = required.len(), "packets are balanced in the kernel");
+            self.attached = required;
         }
         self.verdicts.set(kernel.verdicts()?);
-        for (id, served) in &mut self.services {
-            let counted = kernel.counted(&served.service)?;
-            if let Some(before) = served.counted.replace(counted) {
-                let (_, counters) = self.board.listener(*id, WORKER);
-                counters.connections.add(counted.flows.wrapping_sub(before.flows));
-                counters.received_bytes.add(counted.received_bytes.wrapping_sub(before.received_bytes));
-                counters.sent_bytes.add(counted.sent_bytes.wrapping_sub(before.sent_bytes));
+        for (id, entry) in &mut self.services {
+            let totals = kernel.counted(&entry.service)?;
+            if let Some(previous) = entry.last_counters.replace(totals) {
+                let (_, counters) = self.scoreboard.listener(*id, KERNEL_WORKER_INDEX);
+                counters.connections.add(totals.flows.wrapping_sub(previous.flows));
+                counters.received_bytes.add(totals.received_bytes.wrapping_sub(previous.received_bytes));
+                counters.sent_bytes.add(totals.sent_bytes.wrapping_sub(previous.sent_bytes));
             }
         }
         Ok(())
     }
 
-    /// Tells people which listeners are served by the ordinary path alone, and why.
-    fn tell(&mut self, told: BTreeMap<Uuid, String>) {
-        for (id, why) in &told {
-            if self.told.get(id) != Some(why) {
+    /// Reports the listeners that fall back to the userspace path, with the reasons.
+    fn report_fallbacks(&mut self, fallbacks: BTreeMap<Uuid, String>) {
+        for (id, why) in &fallbacks {
+            if self.reported.get(id) != Some(why) {
                 tracing::warn!(listener = %id, why, "packets of a listener are not balanced in the kernel");
             }
-            self.reports
-                .served(*id, Some((true, format!("listening, but not on the kernel data path: {why}"))));
+            let message = format!("listening, but not on the kernel data path: {why}");
+            self.reports.set_listener_status(*id, Some((true, message)));
         }
-        for id in self.told.keys().filter(|id| !told.contains_key(id)) {
-            self.reports.served(*id, None);
+        for id in self.reported.keys().filter(|id| !fallbacks.contains_key(id)) {
+            self.reports.set_listener_status(*id, None);
         }
-        self.told = told;
+        self.reported = fallbacks;
     }
 }
 
-impl Served {
-    /// `before` is the same listener as it was until now.
-    fn next(before: Option<Self>, service: Service, pool: &Arc<Pool>, interface: Option<String>) -> Self {
-        let counted = before.as_ref().and_then(|before| before.counted);
-        let places = before.filter(|before| Arc::ptr_eq(&before.pool, pool)).map(|before| before.places);
-        let places = places.unwrap_or_else(|| places_of(pool));
-        Self { service, pool: Arc::clone(pool), interface, places, counted }
+impl KernelListener {
+    /// Keeps the counters of `previous`, and its Maglev table if the pool is unchanged.
+    fn new(previous: Option<Self>, service: Service, pool: &Arc<Pool>, interface: Option<String>) -> Self {
+        let totals = previous.as_ref().and_then(|previous| previous.last_counters);
+        let maglev =
+            previous.filter(|previous| Arc::ptr_eq(&previous.pool, pool)).map(|previous| previous.maglev);
+        let maglev = maglev.unwrap_or_else(|| maglev_table(pool));
+        Self { service, pool: Arc::clone(pool), interface, maglev, last_counters: totals }
     }
 }
 
-fn places_of(pool: &Pool) -> (bool, Arc<[u16]>) {
+fn maglev_table(pool: &Pool) -> (bool, Arc<[u16]>) {
     let are_backups = pool.members.is_on_backups();
-    (are_backups, pool.members.places(are_backups).into())
+    (are_backups, pool.members.maglev_table(are_backups).into())
 }
 
-/// The members of a pool as they are now, in the order by which its places name them.
-fn seats(pool: &Pool, ways: &NextHops) -> Vec<Seat> {
-    let seat = |(member, takes): (&Arc<Member<Target>>, bool)| {
-        let at = member.target.address;
-        Seat { at, hop: ways.to(at.ip()), takes, is_down: member.is_down() }
+/// Returns the current state of a pool's members, in the order that the Maglev table indexes.
+fn kernel_members(pool: &Pool, next_hops: &NextHops) -> Vec<ServiceMember> {
+    let kernel_member = |(member, accepts_new): (&Arc<Member<Target>>, bool)| {
+        let address = member.target.address;
+        ServiceMember {
+            at: address,
+            hop: next_hops.get(address.ip()),
+            takes: accepts_new,
+            is_down: member.is_down(),
+        }
     };
-    pool.members.members().map(seat).collect()
+    pool.members.members().map(kernel_member).collect()
 }
 
-/// The interfaces by which clients and members are reached.
-fn needed(
+/// Returns the interfaces through which clients and members are reached.
+fn interfaces_to_attach(
     interfaces: &[Interface],
-    services: &BTreeMap<Uuid, Served>,
+    services: &BTreeMap<Uuid, KernelListener>,
     members: &BTreeSet<IpAddr>,
-    ways: &NextHops,
+    next_hops: &NextHops,
 ) -> Vec<Interface> {
-    let to_members: BTreeSet<u32> =
-        members.iter().filter_map(|member| ways.to(*member)).map(|hop| hop.interface).collect();
-    let is_at = |interface: &Interface, served: &Served| {
-        interface.addresses.contains(&served.service.at.ip())
-            || served.interface.as_ref() == Some(&interface.name)
+    let member_interfaces: BTreeSet<u32> =
+        members.iter().filter_map(|member| next_hops.get(*member)).map(|hop| hop.interface).collect();
+    let has_address = |interface: &Interface, entry: &KernelListener| {
+        interface.addresses.contains(&entry.service.at.ip())
+            || entry.interface.as_ref() == Some(&interface.name)
     };
-    // Packets for an address of loopback may come by any card.
-    let is_anywhere = |served: &Served| !interfaces.iter().any(|interface| is_at(interface, served));
+    // Packets for an address on the loopback interface may arrive on any NIC.
+    let has_no_interface =
+        |entry: &KernelListener| !interfaces.iter().any(|interface| has_address(interface, entry));
     let is_needed = |interface: &&Interface| {
-        to_members.contains(&interface.index)
+        member_interfaces.contains(&interface.index)
             || services
                 .values()
-                .any(|served| is_at(interface, served) || (interface.is_card && is_anywhere(served)))
+                .any(|entry| has_address(interface, entry) || (interface.is_card && has_no_interface(entry)))
     };
-    // Which addresses they have changes nothing.
-    let needed = interfaces.iter().filter(is_needed);
-    needed.map(|interface| Interface { addresses: Vec::new(), ..interface.clone() }).collect()
+    // Clear the addresses, so that a change to them does not cause a reattach.
+    let required = interfaces.iter().filter(is_needed);
+    required.map(|interface| Interface { addresses: Vec::new(), ..interface.clone() }).collect()
 }

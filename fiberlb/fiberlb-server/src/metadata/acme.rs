@@ -1,7 +1,7 @@
 //! Stored records of ACME certificates (RFC 8555). Their field names must stay readable forever.
 //!
-//! All of it is in the certificate's own record: so whoever wins a compare-and-swap there has the order, every machine sees what it has to
-//! answer the CA, and nothing is left behind by a certificate that is deleted.
+//! The order's state is part of the certificate's record. A compare-and-swap on that record claims the order,
+//! every node sees the challenges to serve, and deleting the certificate leaves nothing behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,35 +9,35 @@ use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::handling::is_usual;
+use super::handling::is_default;
 
-/// What a CA is asked for, and how far that is.
+/// The requested hosts and the order state of an ACME certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct AcmeRecord {
-    /// The hosts that the certificate is to be for, in lower case.
+    /// The hosts to certify, in lower case.
     pub(crate) hosts: Vec<String>,
-    /// A project member asked for DNS-01, so each order checks that the project still controls the zones.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// A project member requested DNS-01, so each order checks that the project still controls the zones.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_restricted: bool,
-    /// Nobody but us has signed the certificate that is shown, as none of the CA's was there yet.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// True while the certificate is self-signed because the CA has not issued one yet.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) is_placeholder: bool,
-    /// From then on, it may be ordered: for the first time, once more after a failure, or to renew it.
+    /// When the next order is due: the first one, a retry or a renewal.
     pub(crate) due_unix_ms: u64,
-    /// The CA does not want to be asked before, whatever people do.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// The earliest retry time that the CA allows. User changes do not reset it.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) barred_until_unix_ms: u64,
-    /// Orders in a row that have failed.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// The number of consecutive failed orders.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) failures: u32,
-    /// Why there is no new certificate, for people.
+    /// A message for users that explains why no new certificate was issued.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) failure: String,
-    /// Who orders it at the moment.
+    /// The claim of the process that is running the order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim: Option<ClaimRecord>,
-    /// What the CA has begun with. Whoever comes next goes on with it.
+    /// The order in progress at the CA. The next claim holder resumes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) order: Option<OrderRecord>,
 }
@@ -49,10 +49,10 @@ impl AcmeRecord {
     }
 }
 
-/// One process at a time orders a certificate. If it dies, its claim ends by itself.
+/// A lease that lets one process at a time order a certificate. It expires if the process dies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClaimRecord {
-    /// New for each attempt.
+    /// An id that is unique to each attempt.
     pub(crate) by: Uuid,
     pub(crate) until_unix_ms: u64,
 }
@@ -61,24 +61,25 @@ pub(crate) struct ClaimRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct OrderRecord {
-    /// The CA, by its directory.
+    /// The CA's directory URL.
     pub(crate) directory: String,
     pub(crate) url: String,
-    /// The private key of the certificate that comes, sealed as that of the one that there is.
+    /// The new certificate's private key, sealed in the same way as the current one.
     pub(crate) sealed_key: String,
-    /// Who answers the CA. All of them belong to the project of the certificate.
+    /// The listeners that serve the challenges. All belong to the certificate's project.
     pub(crate) listeners: BTreeSet<Uuid>,
-    /// What they answer, by hosts: the SHA-256 of the key authorization (RFC 8737 §3), in base64url. It is no secret.
+    /// The challenge response for each host: the SHA-256 of the key authorization (RFC 8737 §3), in
+    /// base64url. It is not secret.
     pub(crate) answers: BTreeMap<String, String>,
     /// Domains and values of the DNS-01 records that may have been published.
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) dns_challenges: BTreeSet<(String, String)>,
 }
 
-/// By which keys CAs know a project, which has an account of its own at each of them.
+/// A project's ACME account keys. Each project has its own account at each CA.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AcmeAccounts {
-    /// Sealed, by the CAs' directories.
+    /// The sealed keys, by the CA's directory URL.
     pub(crate) sealed_keys: BTreeMap<String, String>,
 }
 
@@ -91,9 +92,9 @@ impl Entity for AcmeAccounts {
 mod tests {
     use super::*;
 
-    /// Who changes what is expected here makes records unreadable that were written before.
+    /// Changing these expectations would make existing records unreadable.
     #[test]
-    fn orders_are_written_as_they_were_at_first() {
+    fn stored_format_is_stable() {
         let record = AcmeRecord {
             hosts: vec!["a.example".to_owned()],
             is_restricted: false,
@@ -112,10 +113,10 @@ mod tests {
                 dns_challenges: BTreeSet::new(),
             }),
         };
-        let written = r#"{"hosts":["a.example"],"is_placeholder":true,"due_unix_ms":1,"barred_until_unix_ms":2,"failures":3,"failure":"no","claim":{"by":"00000000-0000-0000-0000-000000000000","until_unix_ms":4},"order":{"directory":"https://ca.example/d","url":"https://ca.example/o/1","sealed_key":"k","listeners":["00000000-0000-0000-0000-000000000000"],"answers":{"a.example":"x"}}}"#;
-        assert_eq!(serde_json::to_string(&record).unwrap(), written);
-        assert_eq!(serde_json::from_str::<AcmeRecord>(written).unwrap(), record);
-        let usual = serde_json::to_string(&AcmeRecord::default()).unwrap();
-        assert_eq!(usual, r#"{"hosts":[],"due_unix_ms":0}"#);
+        let json = r#"{"hosts":["a.example"],"is_placeholder":true,"due_unix_ms":1,"barred_until_unix_ms":2,"failures":3,"failure":"no","claim":{"by":"00000000-0000-0000-0000-000000000000","until_unix_ms":4},"order":{"directory":"https://ca.example/d","url":"https://ca.example/o/1","sealed_key":"k","listeners":["00000000-0000-0000-0000-000000000000"],"answers":{"a.example":"x"}}}"#;
+        assert_eq!(serde_json::to_string(&record).unwrap(), json);
+        assert_eq!(serde_json::from_str::<AcmeRecord>(json).unwrap(), record);
+        let default_json = serde_json::to_string(&AcmeRecord::default()).unwrap();
+        assert_eq!(default_json, r#"{"hosts":[],"due_unix_ms":0}"#);
     }
 }

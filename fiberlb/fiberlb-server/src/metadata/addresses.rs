@@ -1,4 +1,5 @@
-//! Address pools: addresses that one machine at a time has, or all of them. Pure.
+//! Records of address pools, whose addresses are held by one node at a time (ARP) or by all nodes (BGP). Does
+//! no I/O.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -6,37 +7,37 @@ use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{handling::is_usual, records::Stamp};
+use super::{handling::is_default, records::Stamp};
 
-/// The interface of addresses that all machines have.
+/// The interface for BGP addresses, which all nodes hold.
 const LOOPBACK: &str = "lo";
 
-/// How clients find the machine that has an address.
+/// How clients find the node that holds an address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Announcement {
-    /// One machine at a time has it, and tells everybody on its network (ARP, or neighbour advertisements).
+    /// One node at a time holds the address, and announces it on its link by ARP or neighbour advertisements.
     #[default]
     Arp,
-    /// All machines have it, and tell their routers.
+    /// All nodes hold the address, and advertise it to their routers.
     Bgp,
 }
 
-/// Addresses that load balancers may get, and where they may be.
+/// A range of addresses for load balancers, and the nodes that may hold them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AddressPool {
     pub(crate) first: IpAddr,
     pub(crate) last: IpAddr,
-    /// On each machine. Empty for BGP.
+    /// The interface name on each node. Empty for BGP.
     pub(crate) interface: String,
-    /// In the order in which they take over from each other. None for BGP: all machines, also those to come.
+    /// The nodes, in failover order. For BGP, an empty list means all nodes, including future ones.
     pub(crate) machines: Vec<String>,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) announcement: Announcement,
     pub(crate) stamp: Stamp,
 }
 
-/// All address pools, by their names. They are one record, so that no address is ever in two of them.
+/// All address pools, by name. They share one record, so that pools can never overlap.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AddressPools {
     pub(crate) pools: BTreeMap<String, AddressPool>,
@@ -47,12 +48,12 @@ impl Entity for AddressPools {
     const SCHEMA: u32 = 1;
 }
 
-/// Whose an address of a pool is.
+/// The allocation of a pool address to a load balancer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AddressRecord {
     pub(crate) project: String,
     pub(crate) balancer: Uuid,
-    /// Who has it as well, and in which project. Only operators can share an address.
+    /// Other load balancers that share the address, with their projects. Only operators can share an address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) others: BTreeMap<Uuid, String>,
 }
@@ -62,7 +63,7 @@ impl AddressRecord {
         Self { project: project.to_owned(), balancer, others: BTreeMap::new() }
     }
 
-    /// The record when a load balancer has given the address back; `None`: nobody has it any more.
+    /// Removes a load balancer from the allocation. Returns `None` if the address is then free.
     pub(crate) fn without(mut self, balancer: Uuid) -> Option<Self> {
         self.others.remove(&balancer);
         if self.balancer == balancer {
@@ -77,29 +78,29 @@ impl Entity for AddressRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Where an address may be.
+/// The interface and nodes to which a pool address may be assigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Floating {
+pub(crate) struct FloatingAddress {
     pub(crate) interface: String,
-    /// The first of them that lives gets it, or all of them do.
-    pub(crate) machines: Vec<String>,
+    /// With ARP, the first live node holds the address. With BGP, all of them do.
+    pub(crate) nodes: Vec<String>,
     pub(crate) announcement: Announcement,
 }
 
-/// How a machine stands with a router.
+/// The state of a node's BGP session with a router.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RouterRecord {
-    /// The router listens.
+    /// Whether the session is established.
     pub(crate) is_up: bool,
-    /// For people.
+    /// A human-readable description of the state.
     pub(crate) message: String,
 }
 
-impl Floating {
-    /// Whether a machine has the address together with others.
-    pub(crate) fn is_shared_by(&self, machine: &str) -> bool {
-        let is_meant = self.machines.is_empty() || self.machines.iter().any(|name| name == machine);
-        self.announcement == Announcement::Bgp && is_meant
+impl FloatingAddress {
+    /// True if this is a BGP address that `node` holds together with the other nodes.
+    pub(crate) fn is_shared_by(&self, node: &str) -> bool {
+        let is_selected = self.nodes.is_empty() || self.nodes.iter().any(|name| name == node);
+        self.announcement == Announcement::Bgp && is_selected
     }
 }
 
@@ -112,56 +113,57 @@ impl AddressPool {
         self.first <= other.last && other.first <= self.last
     }
 
-    /// How many addresses there are behind the first one.
+    /// Returns the number of addresses minus one.
     pub(crate) fn span(&self) -> u128 {
-        number(self.last).saturating_sub(number(self.first))
+        address_to_bits(self.last).saturating_sub(address_to_bits(self.first))
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let first = number(self.first);
-        (0..=self.span()).map(move |offset| like(self.first, first + offset))
+        let first = address_to_bits(self.first);
+        (0..=self.span()).map(move |offset| address_from_bits(self.first, first + offset))
     }
 
-    /// Each address begins with another machine, so that all have some.
-    fn order(&self, address: IpAddr) -> Vec<String> {
-        let mut machines = self.machines.clone();
-        let offset = number(address).saturating_sub(number(self.first));
-        let turns = offset.checked_rem(machines.len() as u128).unwrap_or_default();
-        machines.rotate_left(usize::try_from(turns).unwrap_or_default());
-        machines
+    /// Returns the nodes in failover order, rotated by the address's offset to spread addresses over all
+    /// nodes.
+    fn failover_order(&self, address: IpAddr) -> Vec<String> {
+        let mut nodes = self.machines.clone();
+        let offset = address_to_bits(address).saturating_sub(address_to_bits(self.first));
+        let rotation = offset.checked_rem(nodes.len() as u128).unwrap_or_default();
+        nodes.rotate_left(usize::try_from(rotation).unwrap_or_default());
+        nodes
     }
 }
 
 impl AddressPools {
-    /// The pool that has an address, with its name.
-    pub(crate) fn of(&self, address: IpAddr) -> Option<(&str, &AddressPool)> {
-        let found = self.pools.iter().find(|(_, pool)| pool.contains(address));
-        found.map(|(name, pool)| (name.as_str(), pool))
+    /// Returns the pool that contains an address, with its name.
+    pub(crate) fn containing(&self, address: IpAddr) -> Option<(&str, &AddressPool)> {
+        let entry = self.pools.iter().find(|(_, pool)| pool.contains(address));
+        entry.map(|(name, pool)| (name.as_str(), pool))
     }
 
-    /// Where an address may be; `None`: it is in no pool, and the machines' own affair.
-    pub(crate) fn floating(&self, address: IpAddr) -> Option<Floating> {
-        let (_, pool) = self.of(address)?;
-        let (interface, machines) = match pool.announcement {
-            Announcement::Arp => (pool.interface.clone(), pool.order(address)),
+    /// Returns where an address may be assigned, or `None` if it is in no pool and so not managed by FiberLB.
+    pub(crate) fn floating(&self, address: IpAddr) -> Option<FloatingAddress> {
+        let (_, pool) = self.containing(address)?;
+        let (interface, nodes) = match pool.announcement {
+            Announcement::Arp => (pool.interface.clone(), pool.failover_order(address)),
             Announcement::Bgp => (LOOPBACK.to_owned(), pool.machines.clone()),
         };
-        Some(Floating { interface, machines, announcement: pool.announcement })
+        Some(FloatingAddress { interface, nodes, announcement: pool.announcement })
     }
 }
 
-fn number(address: IpAddr) -> u128 {
+fn address_to_bits(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => address.to_bits().into(),
         IpAddr::V6(address) => address.to_bits(),
     }
 }
 
-/// The address with this number, of the same family as another one.
-fn like(other: IpAddr, number: u128) -> IpAddr {
-    match other {
-        IpAddr::V4(_) => IpAddr::V4(u32::try_from(number).unwrap_or(u32::MAX).into()),
-        IpAddr::V6(_) => IpAddr::V6(number.into()),
+/// Converts `bits` to an address of the same family as `template`.
+fn address_from_bits(template: IpAddr, bits: u128) -> IpAddr {
+    match template {
+        IpAddr::V4(_) => IpAddr::V4(u32::try_from(bits).unwrap_or(u32::MAX).into()),
+        IpAddr::V6(_) => IpAddr::V6(bits.into()),
     }
 }
 
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_counted_across_their_parts() {
+    fn ranges_cross_octet_and_group_boundaries() {
         let addresses: Vec<String> =
             pool("10.0.0.254", "10.0.1.1").addresses().map(|address| address.to_string()).collect();
         assert_eq!(addresses, ["10.0.0.254", "10.0.0.255", "10.0.1.0", "10.0.1.1"]);
@@ -189,19 +191,19 @@ mod tests {
     }
 
     #[test]
-    fn each_machine_is_the_first_for_some_addresses() {
+    fn failover_order_rotates_by_address() {
         let pools = AddressPools { pools: [("office".to_owned(), pool("10.0.0.1", "10.0.0.9"))].into() };
-        let first =
-            |address: &str| pools.floating(address.parse().unwrap()).map(|found| found.machines.concat());
-        assert_eq!(first("10.0.0.1").unwrap(), "abc");
-        assert_eq!(first("10.0.0.3").unwrap(), "cab");
-        assert_eq!(first("10.0.0.4").unwrap(), "abc");
-        assert_eq!(first("10.0.0.10"), None);
-        assert_eq!(first("fd00::1"), None);
+        let order =
+            |address: &str| pools.floating(address.parse().unwrap()).map(|floating| floating.nodes.concat());
+        assert_eq!(order("10.0.0.1").unwrap(), "abc");
+        assert_eq!(order("10.0.0.3").unwrap(), "cab");
+        assert_eq!(order("10.0.0.4").unwrap(), "abc");
+        assert_eq!(order("10.0.0.10"), None);
+        assert_eq!(order("fd00::1"), None);
     }
 
     #[test]
-    fn address_that_is_announced_to_routers_is_on_all_machines_or_on_those_that_are_named() {
+    fn bgp_address_is_shared_by_listed_or_all_nodes() {
         let mut shared = pool("10.0.0.1", "10.0.0.9");
         shared.announcement = Announcement::Bgp;
         let floating = |pool: &AddressPool| {
@@ -214,9 +216,9 @@ mod tests {
         assert!(!floating(&pool("10.0.0.1", "10.0.0.9")).is_shared_by("b"));
     }
 
-    /// Who changes what is expected here makes records unreadable that were written before.
+    /// Changing these expectations would make existing records unreadable.
     #[test]
-    fn records_are_written_as_they_were_at_first() {
+    fn stored_format_is_stable() {
         let arp = serde_json::to_string(&pool("10.0.0.1", "10.0.0.9")).unwrap();
         let bgp = AddressPool { announcement: Announcement::Bgp, ..pool("10.0.0.1", "10.0.0.9") };
         let bgp = serde_json::to_string(&bgp).unwrap();

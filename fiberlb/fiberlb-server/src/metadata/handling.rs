@@ -6,39 +6,40 @@ use uuid::Uuid;
 use super::{notes::Notes, records::Stamp};
 use crate::cidr::Cidr;
 
-/// How a listener treats its clients and their requests. What is as usual is not written.
+/// A listener's access control, routing and header settings. Default values are not serialized.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct HandlingRecord {
-    #[serde(skip_serializing_if = "is_usual")]
-    pub(crate) passed: Passed,
-    /// From where clients may come; none: from everywhere.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) passed: PassthroughHeaders,
+    /// The networks from which clients may connect. An empty list allows all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) allowed_cidrs: Vec<Cidr>,
-    /// Of each client in a second, on each machine; 0: any number.
-    #[serde(rename = "client_requests_per_s_max", skip_serializing_if = "is_usual")]
+    /// Requests per second for each client, on each node. 0 means unlimited.
+    #[serde(rename = "client_requests_per_s_max", skip_serializing_if = "is_default")]
     pub(crate) client_requests_max: u32,
-    /// Of each client at the same time, on each machine; 0: any number.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// Concurrent connections for each client, on each node. 0 means unlimited.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) client_connections_max: u32,
-    /// By their positions.
+    /// The L7 policies, ordered by position.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) policies: Vec<PolicyRecord>,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) rewrite: RewriteRecord,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) access_log: bool,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) abort_on_close: bool,
     /// The names that the listener serves on a shared port. Empty: it is the port's default listener.
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) host_names: Vec<String>,
-    /// False for listeners from before host names had owners. They keep serving names that other projects only imply.
-    #[serde(skip_serializing_if = "is_usual")]
+    /// False for listeners created before host names had owners. Those keep serving names that other projects
+    /// use only implicitly, for example in a certificate.
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) checks_owners: bool,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) replaces_forwarded: bool,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) trusted_proxies: Vec<Cidr>,
 }
 
@@ -48,7 +49,7 @@ pub(crate) struct HandlingRecord {
 pub(crate) struct RewriteRecord {
     pub(crate) request_headers: Vec<HeaderRuleRecord>,
     pub(crate) response_headers: Vec<HeaderRuleRecord>,
-    /// Without a trailing slash; empty: none.
+    /// The prefix to strip, without a trailing slash. Empty if nothing is stripped.
     pub(crate) strip_path_prefix: String,
 }
 
@@ -65,16 +66,16 @@ pub(crate) struct WeightedPoolRecord {
     pub(crate) weight: u32,
 }
 
-/// Headers that members get as clients send them, and not from us.
+/// Selects the forwarding headers that are passed through from the client instead of being set by the proxy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Passed {
+pub(crate) struct PassthroughHeaders {
     pub(crate) x_forwarded_for: bool,
     pub(crate) x_forwarded_port: bool,
     pub(crate) x_forwarded_proto: bool,
 }
 
-/// What becomes of requests that match all of its rules.
+/// An L7 policy: the action for requests that match all of its rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PolicyRecord {
     pub(crate) id: Uuid,
@@ -103,7 +104,8 @@ pub(crate) enum ActionRecord {
     RedirectToPool {
         pool: Uuid,
     },
-    /// With a split or a rewrite. It is a separate action so that older nodes report it instead of misrouting.
+    /// Forwards with a weighted split or a rewrite. It is a separate action so that older nodes report it as
+    /// unreadable instead of misrouting.
     Forward {
         pools: Vec<WeightedPoolRecord>,
         rewrite: RewriteRecord,
@@ -126,22 +128,22 @@ pub(crate) struct RuleRecord {
     pub(crate) notes: Notes,
 }
 
-/// What is compared.
+/// The part of a request that a rule compares.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PartRecord {
     HostName,
     Path,
     FileType,
-    /// By its name.
+    /// The header with this name.
     Header(String),
-    /// By its name.
+    /// The cookie with this name.
     Cookie(String),
     /// Whether the client has a certificate.
     HasCertificate,
-    /// What has come of the client's certificate.
+    /// The result of verifying the client's certificate.
     VerifyResult,
-    /// What the client is called in its certificate, by the name of the field.
+    /// The named attribute of the client certificate's subject.
     SubjectField(String),
 }
 
@@ -155,7 +157,7 @@ pub(crate) enum Comparison {
     Regex,
 }
 
-/// How clients of a pool find their members again.
+/// A pool's session persistence method.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PersistenceRecord {
@@ -175,7 +177,7 @@ impl PolicyRecord {
     }
 }
 
-pub(super) fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -183,10 +185,11 @@ pub(super) fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
 mod tests {
     use super::*;
 
-    /// Who changes what is expected here makes records unreadable that were written before.
+    /// Changing these expectations would make existing records unreadable.
     #[test]
-    fn handling_is_written_as_it_was_at_first() {
-        let (id, value) = (Uuid::nil(), "a".to_owned());
+    fn stored_format_is_stable() {
+        let id = Uuid::nil();
+        let value = "a".to_owned();
         let rule = |part, comparison| RuleRecord {
             id,
             is_enabled: true,
@@ -216,9 +219,9 @@ mod tests {
             policies: vec![policy],
             ..HandlingRecord::default()
         };
-        let written = r#"{"allowed_cidrs":["10.0.0.0/8"],"client_requests_per_s_max":5,"policies":[{"id":"00000000-0000-0000-0000-000000000000","name":"","description":"","is_enabled":true,"action":{"redirect_to_pool":{"pool":"00000000-0000-0000-0000-000000000000"}},"rules":[{"id":"00000000-0000-0000-0000-000000000000","is_enabled":true,"part":"host_name","comparison":"equal_to","value":"a","is_inverted":false},{"id":"00000000-0000-0000-0000-000000000000","is_enabled":true,"part":{"header":"X-A"},"comparison":"starts_with","value":"a","is_inverted":false}],"stamp":{"created_unix_ms":0,"updated_unix_ms":0,"updated_by":""}}]}"#;
-        assert_eq!(serde_json::to_string(&record).unwrap(), written);
-        assert_eq!(serde_json::from_str::<HandlingRecord>(written).unwrap(), record);
+        let json = r#"{"allowed_cidrs":["10.0.0.0/8"],"client_requests_per_s_max":5,"policies":[{"id":"00000000-0000-0000-0000-000000000000","name":"","description":"","is_enabled":true,"action":{"redirect_to_pool":{"pool":"00000000-0000-0000-0000-000000000000"}},"rules":[{"id":"00000000-0000-0000-0000-000000000000","is_enabled":true,"part":"host_name","comparison":"equal_to","value":"a","is_inverted":false},{"id":"00000000-0000-0000-0000-000000000000","is_enabled":true,"part":{"header":"X-A"},"comparison":"starts_with","value":"a","is_inverted":false}],"stamp":{"created_unix_ms":0,"updated_unix_ms":0,"updated_by":""}}]}"#;
+        assert_eq!(serde_json::to_string(&record).unwrap(), json);
+        assert_eq!(serde_json::from_str::<HandlingRecord>(json).unwrap(), record);
         assert_eq!(serde_json::to_string(&HandlingRecord::default()).unwrap(), "{}");
         let persistence = PersistenceRecord::AppCookie { cookie: "SID".to_owned() };
         assert_eq!(serde_json::to_string(&persistence).unwrap(), r#"{"app_cookie":{"cookie":"SID"}}"#);

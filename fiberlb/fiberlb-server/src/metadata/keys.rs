@@ -2,27 +2,27 @@
 //!
 //! ```text
 //! /fiberlb/balancers/<project>/<id>                    a load balancer
-//! /fiberlb/listeners/<project>/<id>                    where one listens
-//! /fiberlb/pools/<project>/<id>                        members that share requests, and how they are checked
-//! /fiberlb/members/<project>/<pool id>/<address>:<port> a member; so no pool has the same one twice
-//! /fiberlb/certificates/<project>/<id>                 what clients are shown, and its key, sealed
-//! /fiberlb/names/<kind>/<project>/<name>               which of a kind have the name
-//! /fiberlb/uses/<id>/<kind>/<id>                       what cannot be without the first one: listeners and pools of a load balancer,
-//!                                                      listeners that send requests to a pool, or need a certificate,
-//!                                                      as pools do whose members speak TLS
-//! /fiberlb/ports/<address, or any>/<tcp|udp>/<port>    which listener has the port
+//! /fiberlb/listeners/<project>/<id>                    a listener
+//! /fiberlb/pools/<project>/<id>                        a pool and its health monitor
+//! /fiberlb/members/<project>/<pool id>/<address>:<port> a member, unique by address within its pool
+//! /fiberlb/certificates/<project>/<id>                 a certificate and its sealed key
+//! /fiberlb/names/<kind>/<project>/<name>               the ids of the resources with this name
+//! /fiberlb/uses/<id>/<kind>/<id>                       a dependent of the first id: a listener or pool of
+//!                                                      a load balancer, a listener that uses a pool, or a
+//!                                                      listener or pool that uses a certificate
+//! /fiberlb/ports/<address, or any>/<tcp|udp>/<port>    the listener that holds the port
 //! /fiberlb/shared-ports/<address, or any>/<port>/<project>/<id>  a listener with host names
 //! /fiberlb/host-names                                  rewritten by every change that may use a new host name
 //! /fiberlb/domain-grants                               the data plane's copy of the domain grants
 //! /fiberlb/blocked-members/<id>                        a member whose address PrismNET no longer accepts
 //! /fiberlb/budgets/<project>                           a project's budgets for shared resources
-//! /fiberlb/address-pools                               addresses that load balancers may get
-//! /fiberlb/addresses/<pool>/<address>                  which load balancer has one of them
-//! /fiberlb/aliases/<address>                           a load balancer in a subnet has the alias
-//! /fiberlb/acme-accounts/<project>                     by which keys CAs know a project
-//! /fiberlb/projects/<id>                               how much a project has, and may have
-//! /fiberlb/machines/<name>                             what a machine makes of all this
-//! /fiberlb/stats/<part>/<machine>                      what has passed there at a part of the listeners
+//! /fiberlb/address-pools                               all address pools
+//! /fiberlb/addresses/<pool>/<address>                  the allocation of a pool address
+//! /fiberlb/aliases/<address>                           the reserved alias of a load balancer in a subnet
+//! /fiberlb/acme-accounts/<project>                     a project's ACME account keys
+//! /fiberlb/projects/<id>                               a project's usage and quotas
+//! /fiberlb/machines/<name>                             a node's status report
+//! /fiberlb/stats/<shard>/<node>                        a node's traffic counters for one shard of listeners
 //! ```
 
 use std::net::{IpAddr, SocketAddr};
@@ -30,7 +30,7 @@ use std::net::{IpAddr, SocketAddr};
 use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/fiberlb/";
-pub(crate) const MACHINES: &str = "/fiberlb/machines/";
+pub(crate) const NODES: &str = "/fiberlb/machines/";
 pub(crate) const HOST_NAMES: &str = "/fiberlb/host-names";
 pub(crate) const DOMAIN_GRANTS: &str = "/fiberlb/domain-grants";
 pub(crate) const BLOCKED_MEMBERS: &str = "/fiberlb/blocked-members/";
@@ -38,7 +38,7 @@ pub(crate) const BUDGETS: &str = "/fiberlb/budgets/";
 pub(crate) const STATS: &str = "/fiberlb/stats/";
 pub(crate) const ADDRESS_POOLS: &str = "/fiberlb/address-pools";
 
-/// What there is in projects.
+/// The kinds of resources that a project owns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Balancer,
@@ -48,13 +48,13 @@ pub(crate) enum Kind {
     Certificate,
 }
 
-/// What a record is about, if load is balanced by it.
+/// The parsed key of a record that the data plane uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ParsedKey {
     Balancer(Uuid),
     Listener(Uuid),
     Pool(Uuid),
-    /// By its pool and its address there.
+    /// The member's pool and address.
     Member(Uuid, SocketAddr),
     Certificate(Uuid),
     AddressPools,
@@ -63,8 +63,8 @@ pub(crate) enum Place {
 impl Kind {
     const ALL: [Self; 5] = [Self::Balancer, Self::Listener, Self::Pool, Self::Member, Self::Certificate];
 
-    /// What people call one.
-    pub(crate) fn word(self) -> &'static str {
+    /// Returns the name used in messages.
+    pub(crate) fn display_name(self) -> &'static str {
         match self {
             Self::Balancer => "load balancer",
             Self::Listener => "listener",
@@ -74,7 +74,7 @@ impl Kind {
         }
     }
 
-    fn folder(self) -> &'static str {
+    fn key_segment(self) -> &'static str {
         match self {
             Self::Balancer => "balancers",
             Self::Listener => "listeners",
@@ -85,18 +85,18 @@ impl Kind {
     }
 }
 
-/// The prefix of all of a kind; with a project, of its own.
+/// Returns the key prefix of all resources of a kind, optionally limited to one project.
 pub(crate) fn all(kind: Kind, project: Option<&str>) -> String {
-    let folder = kind.folder();
+    let segment = kind.key_segment();
     match project {
-        Some(project) => format!("{PREFIX}{folder}/{project}/"),
-        None => format!("{PREFIX}{folder}/"),
+        Some(project) => format!("{PREFIX}{segment}/{project}/"),
+        None => format!("{PREFIX}{segment}/"),
     }
 }
 
-/// Anything but a member.
+/// Returns the key of any resource other than a member.
 pub(crate) fn object(kind: Kind, project: &str, id: Uuid) -> String {
-    format!("{PREFIX}{}/{project}/{id}", kind.folder())
+    format!("{PREFIX}{}/{project}/{id}", kind.key_segment())
 }
 
 /// The prefix of a pool's members.
@@ -109,33 +109,36 @@ pub(crate) fn member(project: &str, pool: Uuid, address: SocketAddr) -> String {
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
-    format!("{PREFIX}names/{}/{project}/{name}", kind.folder())
+    format!("{PREFIX}names/{}/{project}/{name}", kind.key_segment())
 }
 
-/// The prefix of all that cannot be without something.
+/// The prefix of all dependents of a resource.
 pub(crate) fn uses(id: Uuid) -> String {
     format!("{PREFIX}uses/{id}/")
 }
 
-/// The prefix of those of a kind.
+/// The prefix of a resource's dependents of one kind.
 pub(crate) fn uses_by(id: Uuid, kind: Kind) -> String {
-    format!("{}{}/", uses(id), kind.folder())
+    format!("{}{}/", uses(id), kind.key_segment())
 }
 
-/// `user` cannot be without `id`.
+/// The key that records that `user` depends on `id`.
 pub(crate) fn used_by(id: Uuid, kind: Kind, user: Uuid) -> String {
     format!("{}{user}", uses_by(id, kind))
 }
 
-/// What cannot be without something: its kind in words, and its id. A kind that only newer processes know is called as its folder is.
-pub(crate) fn user(key: &str) -> (&str, &str) {
+/// Returns the dependent's kind and id from a dependency key. A kind that only newer releases know is named
+/// by its key segment.
+pub(crate) fn parse_dependent(key: &str) -> (&str, &str) {
     let mut parts = key.rsplit('/');
-    let (id, folder) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    let kind = Kind::ALL.into_iter().find(|kind| kind.folder() == folder);
-    (kind.map_or(folder, |kind| kind.word()), id)
+    let id = parts.next().unwrap_or_default();
+    let segment = parts.next().unwrap_or_default();
+    let kind = Kind::ALL.into_iter().find(|kind| kind.key_segment() == segment);
+    (kind.map_or(segment, |kind| kind.display_name()), id)
 }
 
-/// Without an address, the port is taken at all addresses that nobody has for themselves.
+/// The key of a port allocation. Without an address, it covers all addresses that no load balancer has for
+/// itself.
 pub(crate) fn port(address: Option<IpAddr>, transport: &str, port: u16) -> String {
     let address = address.map_or_else(|| "any".to_owned(), |address| address.to_string());
     format!("{PREFIX}ports/{address}/{transport}/{port}")
@@ -155,7 +158,7 @@ pub(crate) fn blocked_member(id: Uuid) -> String {
     format!("{BLOCKED_MEMBERS}{id}")
 }
 
-/// The prefix of the addresses of a pool that load balancers have.
+/// The prefix of a pool's allocated addresses.
 pub(crate) fn addresses(pool: &str) -> String {
     format!("{PREFIX}addresses/{pool}/")
 }
@@ -176,28 +179,30 @@ pub(crate) fn acme_accounts(project: &str) -> String {
     format!("{PREFIX}acme-accounts/{project}")
 }
 
-pub(crate) fn machine(name: &str) -> String {
-    format!("{MACHINES}{name}")
+pub(crate) fn node(name: &str) -> String {
+    format!("{NODES}{name}")
 }
 
-/// What has passed on a machine. Without one, the prefix of all machines.
-pub(crate) fn stats(part: u8, machine: &str) -> String {
-    format!("{STATS}{part}/{machine}")
+/// The key of one shard of a node's traffic counters. An empty `node` gives the shard's prefix for all nodes.
+pub(crate) fn stats(shard: u8, node: &str) -> String {
+    format!("{STATS}{shard}/{node}")
 }
 
-/// What the record of a key is about; `None`: load is not balanced by it.
-pub(crate) fn place(key: &str) -> Option<Place> {
+/// Parses a resource's key. Returns `None` for all other records.
+pub(crate) fn parse(key: &str) -> Option<ParsedKey> {
     if key == ADDRESS_POOLS {
-        return Some(Place::AddressPools);
+        return Some(ParsedKey::AddressPools);
     }
     let mut parts = key.strip_prefix(PREFIX)?.split('/');
-    let (kind, _project, id) = (parts.next()?, parts.next()?, parts.next()?);
+    let kind = parts.next()?;
+    let _project = parts.next()?;
+    let id = parts.next()?;
     match (kind, parts.next(), parts.next()) {
-        ("balancers", None, _) => Some(Place::Balancer(id.parse().ok()?)),
-        ("listeners", None, _) => Some(Place::Listener(id.parse().ok()?)),
-        ("pools", None, _) => Some(Place::Pool(id.parse().ok()?)),
-        ("certificates", None, _) => Some(Place::Certificate(id.parse().ok()?)),
-        ("members", Some(address), None) => Some(Place::Member(id.parse().ok()?, address.parse().ok()?)),
+        ("balancers", None, _) => Some(ParsedKey::Balancer(id.parse().ok()?)),
+        ("listeners", None, _) => Some(ParsedKey::Listener(id.parse().ok()?)),
+        ("pools", None, _) => Some(ParsedKey::Pool(id.parse().ok()?)),
+        ("certificates", None, _) => Some(ParsedKey::Certificate(id.parse().ok()?)),
+        ("members", Some(address), None) => Some(ParsedKey::Member(id.parse().ok()?, address.parse().ok()?)),
         _ => None,
     }
 }
@@ -217,29 +222,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_balances_load_is_read_back_from_its_key() {
-        let (id, address) = (Uuid::now_v7(), "[fd00::1]:80".parse().unwrap());
+    fn resource_keys_round_trip() {
+        let id = Uuid::now_v7();
+        let address = "[fd00::1]:80".parse().unwrap();
         for (key, expected) in [
-            (object(Kind::Balancer, "shop", id), Some(Place::Balancer(id))),
-            (object(Kind::Listener, "shop", id), Some(Place::Listener(id))),
-            (object(Kind::Pool, "shop", id), Some(Place::Pool(id))),
-            (member("shop", id, address), Some(Place::Member(id, address))),
-            (object(Kind::Certificate, "shop", id), Some(Place::Certificate(id))),
+            (object(Kind::Balancer, "shop", id), Some(ParsedKey::Balancer(id))),
+            (object(Kind::Listener, "shop", id), Some(ParsedKey::Listener(id))),
+            (object(Kind::Pool, "shop", id), Some(ParsedKey::Pool(id))),
+            (member("shop", id, address), Some(ParsedKey::Member(id, address))),
+            (object(Kind::Certificate, "shop", id), Some(ParsedKey::Certificate(id))),
             (name(Kind::Pool, &id.to_string(), "a"), None),
             (name(Kind::Pool, "shop", "pools/shop/a"), None),
             (used_by(id, Kind::Pool, id), None),
             (port(None, "tcp", 80), None),
-            (ADDRESS_POOLS.to_owned(), Some(Place::AddressPools)),
+            (ADDRESS_POOLS.to_owned(), Some(ParsedKey::AddressPools)),
             (acme_accounts("shop"), None),
             (project("shop"), None),
-            (machine("host-1"), None),
+            (node("host-1"), None),
             (stats(7, "host-1"), None),
         ] {
-            assert_eq!(place(&key), expected, "{key}");
+            assert_eq!(parse(&key), expected, "{key}");
         }
         let key = object(Kind::Pool, "shop", id);
-        assert_eq!((project_of(&key), id_of(&key)), ("shop", Some(id)));
-        assert_eq!(user(&used_by(id, Kind::Balancer, id)), ("load balancer", id.to_string().as_str()));
-        assert_eq!(user("/fiberlb/uses/a/policies/b"), ("policies", "b"));
+        assert_eq!(project_of(&key), "shop");
+        assert_eq!(id_of(&key), Some(id));
+        assert_eq!(
+            parse_dependent(&used_by(id, Kind::Balancer, id)),
+            ("load balancer", id.to_string().as_str())
+        );
+        assert_eq!(parse_dependent("/fiberlb/uses/a/policies/b"), ("policies", "b"));
     }
 }

@@ -5,7 +5,8 @@ use std::{net::IpAddr, num::NonZeroU32};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// A load balancer's address in a subnet. The load balancer's own `address` is then the alias at which nodes listen for it.
+/// A load balancer's address in a subnet. The load balancer's own `address` is then the alias at which nodes
+/// listen for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VipRecord {
     pub(crate) address: IpAddr,
@@ -13,15 +14,15 @@ pub(crate) struct VipRecord {
     pub(crate) network: Uuid,
 }
 
-/// Where a member is in a network.
+/// A member's placement in a PrismNET network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestRecord {
     /// Sockets bind to the interface with this index.
     pub(crate) interface: NonZeroU32,
     pub(crate) subnet: Uuid,
-    /// The port that it follows.
+    /// The network port whose address the member follows.
     pub(crate) port: Option<Uuid>,
-    /// The group that it has come with.
+    /// The instance group that added the member.
     pub(crate) group: Option<Uuid>,
 }
 
@@ -38,6 +39,7 @@ pub(crate) struct GroupRecord {
 pub(crate) struct HostRecord {
     pub(crate) name: String,
     pub(crate) port: u16,
-    /// It was not added by an operator, so the project's limits apply to every address that it ever resolves to.
+    /// It was not added by an operator, so the project's limits apply to every address that it ever resolves
+    /// to.
     pub(crate) is_restricted: bool,
 }

@@ -2,32 +2,32 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What clients speak.
+/// The protocol that clients use with a listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ListenerProtocol {
     Http,
-    /// HTTPS, of which members see nothing.
+    /// HTTPS that the load balancer terminates.
     TerminatedHttps,
     Tcp,
     Udp,
-    /// HTTP, to which the machine itself answers with the load balancer's metrics.
+    /// HTTP, on which the node itself serves the load balancer's metrics.
     Prometheus,
 }
 
 impl ListenerProtocol {
-    /// What its ports are ports of.
+    /// Returns the transport protocol: `tcp` or `udp`.
     pub(crate) fn transport(self) -> &'static str {
         if self == Self::Udp { "udp" } else { "tcp" }
     }
 
-    /// Whether what clients send is read, and not only passed on.
+    /// True if the listener parses HTTP requests, instead of forwarding bytes.
     pub(crate) fn has_requests(self) -> bool {
         matches!(self, Self::Http | Self::TerminatedHttps | Self::Prometheus)
     }
 
-    /// Whether a pool can answer.
-    pub(crate) fn fits(self, pool: PoolProtocol) -> bool {
+    /// True if a pool with this protocol can serve the listener.
+    pub(crate) fn is_compatible_with(self, pool: PoolProtocol) -> bool {
         match self {
             Self::Http | Self::TerminatedHttps => pool.has_requests(),
             Self::Tcp => pool != PoolProtocol::Udp,
@@ -41,13 +41,13 @@ impl ListenerProtocol {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum KernelPath {
-    /// By other addresses and ports.
+    /// Rewrites IP addresses and ports.
     Nat,
-    /// By other addresses on Ethernet alone.
+    /// Rewrites only Ethernet addresses (direct server return).
     Direct,
 }
 
-/// What members speak.
+/// The protocol used with a pool's members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PoolProtocol {
@@ -59,7 +59,7 @@ pub(crate) enum PoolProtocol {
 }
 
 impl PoolProtocol {
-    /// Whether members get requests of HTTP.
+    /// True if members receive HTTP requests.
     pub(crate) fn has_requests(self) -> bool {
         matches!(self, Self::Http | Self::H2)
     }

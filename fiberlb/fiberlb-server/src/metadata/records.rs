@@ -14,7 +14,7 @@ use uuid::Uuid;
 pub(crate) use super::protocols::{KernelPath, ListenerProtocol, PoolProtocol};
 use super::{
     acme::AcmeRecord,
-    handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_usual},
+    handling::{HandlingRecord, PersistenceRecord, PolicyRecord, is_default},
     networks::{GroupRecord, GuestRecord, HostRecord, VipRecord},
     notes::Notes,
     tls::{ClientTlsRecord, MemberTlsRecord, Purpose},
@@ -27,7 +27,7 @@ pub(crate) struct BalancerRecord {
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) is_enabled: bool,
-    /// `None`: all addresses of every machine.
+    /// The address to listen on. `None` means all addresses of every node.
     pub(crate) address: Option<IpAddr>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) vip: Option<VipRecord>,
@@ -60,22 +60,22 @@ pub(crate) struct ListenerRecord {
     pub(crate) is_enabled: bool,
     pub(crate) protocol: ListenerProtocol,
     pub(crate) port: u16,
-    /// Who answers.
+    /// The default pool.
     pub(crate) pool: Option<Uuid>,
-    /// On each machine; 0: any number.
+    /// The connection limit on each node. 0 means unlimited.
     pub(crate) connections_max: u32,
     pub(crate) client_data_timeout_ms: u64,
     pub(crate) member_connect_timeout_ms: u64,
     pub(crate) member_data_timeout_ms: u64,
-    /// What clients are shown; there if they speak HTTPS.
+    /// The certificates and TLS settings. Set only for terminated HTTPS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) certificates: Option<ShownRecord>,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    pub(crate) certificates: Option<ListenerTlsRecord>,
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) handling: HandlingRecord,
-    /// Where proxies are that name their clients by the PROXY protocol.
+    /// The networks of upstream proxies that send a PROXY protocol header.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) proxies: Vec<Cidr>,
-    /// `None`: the kernel balances no packets.
+    /// `None` if the kernel data path is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kernel_path: Option<KernelPath>,
     pub(crate) stamp: Stamp,
@@ -84,24 +84,25 @@ pub(crate) struct ListenerRecord {
 }
 
 impl ListenerRecord {
-    /// All pools that answer: the default one, and those that policies choose.
+    /// Returns the default pool and all pools that policies route to.
     pub(crate) fn pools(&self) -> BTreeSet<Uuid> {
         self.pool.into_iter().chain(self.handling.policies.iter().flat_map(PolicyRecord::pools)).collect()
     }
 }
 
-/// The certificates of a listener, and what is spoken over TLS.
+/// A listener's server certificates and TLS settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ShownRecord {
-    /// For clients that ask for no host, or for one that none of the others is for.
+pub(crate) struct ListenerTlsRecord {
+    /// The certificate for clients that send no SNI name, or one that no other certificate covers.
     pub(crate) default: Uuid,
+    /// The certificates that are selected by SNI.
     pub(crate) by_host: Vec<Uuid>,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) tls: ClientTlsRecord,
 }
 
-impl ShownRecord {
-    /// All of them, the default one first.
+impl ListenerTlsRecord {
+    /// Returns all server certificates, starting with the default one.
     pub(crate) fn all(&self) -> impl Iterator<Item = Uuid> {
         [self.default].into_iter().chain(self.by_host.iter().copied())
     }
@@ -112,7 +113,7 @@ impl Entity for ListenerRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A pool. Its members are records of their own.
+/// A pool. Its members are separate records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PoolRecord {
     pub(crate) balancer: Uuid,
@@ -122,29 +123,29 @@ pub(crate) struct PoolRecord {
     pub(crate) protocol: PoolProtocol,
     pub(crate) algorithm: Algorithm,
     pub(crate) monitor: Option<MonitorRecord>,
-    /// `None`: clients are bound to nobody.
+    /// `None` if session persistence is disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) persistence: Option<PersistenceRecord>,
-    /// How members are told who the client is.
+    /// The PROXY protocol version sent to members, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) proxy: Option<ProxyVersion>,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) tls: MemberTlsRecord,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) groups: Vec<GroupRecord>,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) hosts: Vec<HostRecord>,
     /// Members that are down get no traffic, even if none is up.
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) fail_closed: bool,
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) close_on_down: bool,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
 }
 
-/// Who gets the next request.
+/// The load balancing algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Algorithm {
@@ -155,71 +156,71 @@ pub(crate) enum Algorithm {
     TwoRandom,
 }
 
-/// How members are checked.
+/// A pool's health monitor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MonitorRecord {
     pub(crate) interval_ms: u64,
     pub(crate) timeout_ms: u64,
-    /// Checks in a row that succeed until a member is up again.
+    /// The number of consecutive successes that mark a member as up.
     pub(crate) rise: u32,
-    /// Checks in a row that fail until a member is down.
+    /// The number of consecutive failures that mark a member as down.
     pub(crate) fall: u32,
     pub(crate) check: CheckRecord,
     #[serde(flatten)]
-    pub(crate) about: MonitorAbout,
+    pub(crate) common: MonitorCommon,
 }
 
-/// What a monitor has as all other things have it. In the record, it stands beside the rest.
+/// The fields that a monitor has in common with other resources. They are flattened into its record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MonitorAbout {
+pub(crate) struct MonitorCommon {
     pub(crate) id: Uuid,
-    /// If not, members are not checked.
+    /// If false, members are not checked.
     pub(crate) is_enabled: bool,
     #[serde(default, skip_serializing_if = "Notes::is_empty")]
     pub(crate) notes: Notes,
 }
 
-impl Default for MonitorAbout {
+impl Default for MonitorCommon {
     fn default() -> Self {
         Self { id: Uuid::nil(), is_enabled: true, notes: Notes::default() }
     }
 }
 
 impl PoolRecord {
-    /// How members are checked, if they are.
-    pub(crate) fn checked_by(&self) -> Option<&MonitorRecord> {
-        self.monitor.as_ref().filter(|monitor| monitor.about.is_enabled)
+    /// Returns the pool's health monitor, if it is enabled.
+    pub(crate) fn enabled_monitor(&self) -> Option<&MonitorRecord> {
+        self.monitor.as_ref().filter(|monitor| monitor.common.is_enabled)
     }
 }
 
-/// What a check is.
+/// The type of a health check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CheckRecord {
-    /// A connection.
+    /// Opens a TCP connection.
     Tcp,
-    /// A request.
+    /// Sends an HTTP request.
     Http {
         method: String,
         path: String,
-        /// The statuses that are expected, as [`Codes`](crate::codes::Codes) reads them.
+        /// The expected statuses, in the syntax of [`Codes`](crate::codes::Codes).
         codes: String,
-        /// `None`: the member's address.
+        /// The Host header. `None` means the member's address.
         host: Option<String>,
     },
-    /// The same over TLS.
+    /// Sends an HTTP request over TLS.
     Https { method: String, path: String, codes: String, host: Option<String> },
-    /// A handshake.
+    /// Performs a TLS handshake.
     TlsHello,
-    /// A datagram that is not refused.
+    /// Sends a datagram, and passes unless the port is reported as closed.
     UdpConnect,
-    /// gRPC's own health service.
+    /// Calls the standard gRPC health service.
     Grpc,
 }
 
 impl CheckRecord {
-    /// A request over TLS in place of one in the clear.
-    pub(crate) fn secured(self) -> Self {
+    /// Converts an HTTP check to HTTPS. Other checks are unchanged.
+    pub(crate) fn into_https(self) -> Self {
         match self {
             Self::Http { method, path, codes, host } => Self::Https { method, path, codes, host },
             other => other,
@@ -240,20 +241,20 @@ pub(crate) struct MemberRecord {
     pub(crate) weight: u16,
     pub(crate) is_backup: bool,
     pub(crate) is_enabled: bool,
-    /// Where it is checked, if not at its own address.
+    /// Overrides the address used for health checks.
     pub(crate) monitor_address: Option<IpAddr>,
-    /// As above, of its port.
+    /// Overrides the port used for health checks.
     pub(crate) monitor_port: Option<u16>,
-    /// The host that it is asked for by TLS; `None`: that of its pool.
+    /// The TLS server name. `None` means the pool's setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tls_server_name: Option<String>,
-    /// `None`: it is reached by the node's own routes.
+    /// The member's placement in PrismNET. If `None`, it is reached through the node's own routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) guest: Option<GuestRecord>,
     /// The host name that resolved to it.
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) host: Option<String>,
-    /// No operator has added it, so it is left out while another project has its address.
+    /// True if a non-operator added the member. It is then excluded while another project holds its address.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restricted: bool,
     pub(crate) stamp: Stamp,
@@ -262,8 +263,8 @@ pub(crate) struct MemberRecord {
 }
 
 impl MemberRecord {
-    /// Where the member at this address is checked.
-    pub(crate) fn checked_at(&self, address: SocketAddr) -> SocketAddr {
+    /// Returns the health check address of the member at `address`.
+    pub(crate) fn check_address(&self, address: SocketAddr) -> SocketAddr {
         let ip = self.monitor_address.unwrap_or_else(|| address.ip());
         SocketAddr::new(ip, self.monitor_port.unwrap_or_else(|| address.port()))
     }
@@ -274,32 +275,33 @@ impl Entity for MemberRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A certificate with its private key, or one of the two, which no listener can show. Without a key, it may be those of CAs.
+/// A certificate with its private key, or only one of the two, which a listener cannot serve. A record
+/// without a key may hold CA certificates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CertificateRecord {
     pub(crate) name: String,
     pub(crate) description: String,
-    /// PEM: the certificate, and those that lead to its root.
+    /// The leaf certificate and its intermediates, in PEM.
     pub(crate) chain: String,
     /// Sealed by [`Vault`](crate::certificates::Vault).
     pub(crate) sealed_key: String,
     pub(crate) stamp: Stamp,
-    /// The records of which it was put together, by what each was for.
+    /// The secrets from which the certificate was assembled, by role.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) parts: BTreeMap<String, Uuid>,
-    /// PEM: in place of certificates, lists of those that are revoked.
+    /// Certificate revocation lists in PEM, stored instead of certificates.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) crl: String,
-    /// `None`: people bring it, and no CA is asked.
+    /// The ACME state, or `None` for an uploaded certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) acme: Option<AcmeRecord>,
 }
 
 impl CertificateRecord {
-    /// Whether it will do for what it is needed for.
-    pub(crate) fn is_for(&self, purpose: Purpose) -> bool {
+    /// True if the record has the content that `purpose` requires.
+    pub(crate) fn is_usable_for(&self, purpose: Purpose) -> bool {
         match purpose {
-            Purpose::Proof => !self.chain.is_empty() && !self.sealed_key.is_empty(),
+            Purpose::Identity => !self.chain.is_empty() && !self.sealed_key.is_empty(),
             Purpose::Ca => !self.chain.is_empty(),
             Purpose::Crl => !self.crl.is_empty(),
         }
@@ -311,7 +313,7 @@ impl Entity for CertificateRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Something cannot be without something else. Its key says it all.
+/// Marks a dependency between two resources. All information is in the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UseRecord {}
 
@@ -320,7 +322,7 @@ impl Entity for UseRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Whose a port is.
+/// The allocation of a port to a listener.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PortRecord {
     pub(crate) project: String,
@@ -332,22 +334,22 @@ impl Entity for PortRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a machine makes of the records.
+/// A node's status report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineRecord {
-    /// What ChainFire calls the machine.
+pub(crate) struct NodeRecord {
+    /// The node's name in ChainFire.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) node: String,
-    /// The last change that it works by.
+    /// The version of the last change that the node has applied.
     pub(crate) version: Version,
     pub(crate) reported_unix_ms: u64,
-    /// Of listeners that are not served there.
-    pub(crate) listeners: Vec<Remark>,
-    /// Of members with which all is not well.
-    pub(crate) members: Vec<Remark>,
-    /// There is more to say than a record can hold.
+    /// Reports on listeners that the node does not serve normally.
+    pub(crate) listeners: Vec<StatusMessage>,
+    /// Reports on members that are not fully healthy.
+    pub(crate) members: Vec<StatusMessage>,
+    /// True if the report is incomplete because it did not fit in a record.
     pub(crate) is_partial: bool,
-    /// Those of address pools that the machine has.
+    /// The pool addresses that the node holds.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) addresses: BTreeSet<IpAddr>,
     /// The node's own addresses, and the one at which clients usually reach it.
@@ -356,35 +358,35 @@ pub(crate) struct MachineRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) public_address: Option<IpAddr>,
     /// URL of its control API; empty for earlier releases.
-    #[serde(default, skip_serializing_if = "is_usual")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) api_url: String,
-    /// By their addresses.
+    /// The BGP sessions, by router address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) routers: BTreeMap<IpAddr, super::addresses::RouterRecord>,
 }
 
-/// The same that is to be said of several listeners or members.
+/// A status message that applies to several listeners or members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Remark {
-    /// New requests are taken or sent there all the same.
+pub(crate) struct StatusMessage {
+    /// Whether they still receive new traffic.
     pub(crate) gets_traffic: bool,
-    /// It fails; otherwise something else is to be said of it.
+    /// True for a failure, false for any other condition.
     #[serde(default)]
     pub(crate) is_down: bool,
-    /// The machine cannot have the listener's port or address until somebody changes the machine.
+    /// True if the node cannot bind the listener's port or address until an operator changes the node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_barred: bool,
-    /// For people.
+    /// The text shown to users.
     pub(crate) message: String,
     pub(crate) ids: BTreeSet<Uuid>,
 }
 
-impl Entity for MachineRecord {
+impl Entity for NodeRecord {
     const KIND: &'static str = "Machine";
     const SCHEMA: u32 = 1;
 }
 
-impl Machine for MachineRecord {
+impl Machine for NodeRecord {
     fn node(&self) -> &str {
         &self.node
     }
@@ -406,10 +408,10 @@ impl Machine for MachineRecord {
 mod tests {
     use super::*;
 
-    /// Who changes what is expected here makes records unreadable that were written before.
+    /// Changing these expectations would make existing records unreadable.
     #[test]
-    fn records_are_written_as_they_were_at_first() {
-        let written = |value: bytes::Bytes| String::from_utf8(value.to_vec()).unwrap();
+    fn stored_format_is_stable() {
+        let to_text = |value: bytes::Bytes| String::from_utf8(value.to_vec()).unwrap();
         let stamp = Stamp { created_unix_ms: 1, updated_unix_ms: 2, updated_by: "ada".to_owned() };
         let pool = PoolRecord {
             groups: Vec::new(),
@@ -425,7 +427,7 @@ mod tests {
                 rise: 2,
                 fall: 3,
                 check: CheckRecord::Tcp,
-                about: MonitorAbout::default(),
+                common: MonitorCommon::default(),
             }),
             persistence: None,
             proxy: None,
@@ -439,7 +441,7 @@ mod tests {
         let value = metadata_store::encode(&pool).unwrap();
         assert_eq!(metadata_store::decode::<PoolRecord>("/x", &value).unwrap(), pool);
         assert_eq!(
-            written(value),
+            to_text(value),
             r#"{"kind":"Pool","schema":1,"record":{"balancer":"00000000-0000-0000-0000-000000000000","name":"web","description":"","is_enabled":true,"protocol":"http","algorithm":"source_ip_port","monitor":{"interval_ms":5000,"timeout_ms":2000,"rise":2,"fall":3,"check":"tcp","id":"00000000-0000-0000-0000-000000000000","is_enabled":true},"stamp":{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}}}"#
         );
         let balancer = BalancerRecord {
@@ -453,7 +455,7 @@ mod tests {
             notes: Notes::default(),
         };
         assert_eq!(
-            written(metadata_store::encode(&balancer).unwrap()),
+            to_text(metadata_store::encode(&balancer).unwrap()),
             r#"{"kind":"LoadBalancer","schema":1,"record":{"name":"web","description":"","is_enabled":true,"address":"10.0.0.9","stamp":{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}}}"#
         );
     }

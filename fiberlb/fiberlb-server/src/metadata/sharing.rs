@@ -4,7 +4,7 @@ use metadata_store::Entity;
 use photon_projects::DomainGrants;
 use serde::{Deserialize, Serialize};
 
-/// A project's budgets. `None` stands for the default.
+/// A project's budgets. `None` means the default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct BudgetsRecord {

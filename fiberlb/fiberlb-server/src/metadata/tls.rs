@@ -6,19 +6,19 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    handling::is_usual,
+    handling::is_default,
     protocols::PoolProtocol,
-    records::{PoolRecord, ShownRecord},
+    records::{ListenerTlsRecord, PoolRecord},
 };
 
-/// Which TLS is spoken.
+/// The permitted TLS versions and cipher suites.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct DialectRecord {
-    /// None: all.
+pub(crate) struct TlsOptionsRecord {
+    /// An empty list allows all supported versions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) versions: Vec<TlsVersion>,
-    /// By OpenSSL's names; none: all.
+    /// OpenSSL cipher names. An empty list allows all supported ciphers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) ciphers: Vec<String>,
 }
@@ -31,31 +31,31 @@ pub(crate) enum TlsVersion {
     Tls13,
 }
 
-/// How clients speak TLS with a listener, beside the certificates that they see.
+/// A listener's TLS settings, other than its server certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ClientTlsRecord {
-    #[serde(skip_serializing_if = "is_usual")]
-    pub(crate) dialect: DialectRecord,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) dialect: TlsOptionsRecord,
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) authentication: Authentication,
-    /// What certificates of clients are verified by.
+    /// The CA that verifies client certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ca: Option<Uuid>,
-    /// What says which of them are revoked.
+    /// The revocation list for client certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) crl: Option<Uuid>,
-    /// What members are told of them.
+    /// The client certificate headers to send to members.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) headers: Vec<CertificateHeader>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) hsts: Option<HstsRecord>,
-    /// What they may choose from, as ALPN has it (RFC 7301); none: what is usual.
+    /// The ALPN protocols offered to clients (RFC 7301). An empty list means the defaults.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) alpn: Vec<String>,
 }
 
-/// Whether clients have to show certificates.
+/// Whether clients must present a certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Authentication {
@@ -65,7 +65,7 @@ pub(crate) enum Authentication {
     Mandatory,
 }
 
-/// What a member can be told of a client's certificate.
+/// A header that describes the client's certificate to a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CertificateHeader {
@@ -79,7 +79,7 @@ pub(crate) enum CertificateHeader {
     NotAfter,
 }
 
-/// For how long browsers use HTTPS alone, and where (RFC 6797).
+/// HTTP Strict Transport Security settings (RFC 6797).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HstsRecord {
     pub(crate) max_age_s: u32,
@@ -87,61 +87,62 @@ pub(crate) struct HstsRecord {
     pub(crate) is_preloaded: bool,
 }
 
-/// How the members of a pool speak TLS.
+/// The TLS settings for connections to a pool's members.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberTlsRecord {
-    /// If not, they are spoken to in the clear.
+    /// If false, connections to members are plaintext.
     pub(crate) is_enabled: bool,
-    #[serde(skip_serializing_if = "is_usual")]
+    #[serde(skip_serializing_if = "is_default")]
     pub(crate) verification: Verification,
-    /// What they are verified by; `None`: the CAs that the machine knows.
+    /// The CA that verifies members. `None` means the node's system CAs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) ca: Option<Uuid>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) crl: Option<Uuid>,
-    /// What they see that ask for a certificate.
+    /// The client certificate presented to members that request one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) certificate: Option<Uuid>,
-    /// The host that they are asked for; `None`: none, and they prove their addresses.
+    /// The name to send as SNI. If `None`, no name is sent and certificates are verified against the member's
+    /// address.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) server_name: Option<String>,
-    #[serde(skip_serializing_if = "is_usual")]
-    pub(crate) dialect: DialectRecord,
-    /// What they may choose from, as ALPN has it; none: what is usual.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(crate) dialect: TlsOptionsRecord,
+    /// The ALPN protocols offered to members. An empty list means the defaults.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) alpn: Vec<String>,
 }
 
-/// What a member has to prove.
+/// How a member's certificate is verified.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verification {
-    /// That a CA takes it for the host that was asked for.
+    /// Verifies the chain and the host name.
     #[default]
     Full,
-    /// That a CA knows it.
+    /// Verifies only the chain.
     Ca,
-    /// Nothing.
+    /// Accepts any certificate.
     None,
 }
 
-/// What a listener or a pool needs a certificate for.
+/// The purpose for which a listener or pool references a certificate record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
-    /// To show it.
-    Proof,
-    /// To verify others by it.
+    /// To present to peers, which requires the private key.
+    Identity,
+    /// To verify peers.
     Ca,
-    /// To know what is revoked.
+    /// To check for revoked certificates.
     Crl,
 }
 
-/// The certificates that something needs, and what for.
-pub(crate) type Needs = BTreeSet<(Uuid, Purpose)>;
+/// The certificate records that a resource references, each with its purpose.
+pub(crate) type CertificateRefs = BTreeSet<(Uuid, Purpose)>;
 
-/// What others are verified by.
-fn trusted(ca: Option<Uuid>, crl: Option<Uuid>) -> impl Iterator<Item = (Uuid, Purpose)> {
+/// Returns the references used to verify peers.
+fn trust_refs(ca: Option<Uuid>, crl: Option<Uuid>) -> impl Iterator<Item = (Uuid, Purpose)> {
     let ca = ca.into_iter().map(|id| (id, Purpose::Ca));
     ca.chain(crl.into_iter().map(|id| (id, Purpose::Crl)))
 }
@@ -158,7 +159,7 @@ impl CertificateHeader {
         Self::NotAfter,
     ];
 
-    /// What members find it by: Octavia's name.
+    /// Returns the header's name, as defined by Octavia.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Verify => "X-SSL-Client-Verify",
@@ -173,26 +174,26 @@ impl CertificateHeader {
     }
 }
 
-impl ShownRecord {
-    /// All certificates that the listener needs.
-    pub(crate) fn needs(&self) -> Needs {
-        self.all().map(|id| (id, Purpose::Proof)).chain(trusted(self.tls.ca, self.tls.crl)).collect()
+impl ListenerTlsRecord {
+    /// Returns all certificate records that the listener references.
+    pub(crate) fn certificate_refs(&self) -> CertificateRefs {
+        self.all().map(|id| (id, Purpose::Identity)).chain(trust_refs(self.tls.ca, self.tls.crl)).collect()
     }
 }
 
 impl MemberTlsRecord {
-    /// All certificates that the pool needs, now or once TLS is enabled.
-    pub(crate) fn needs(&self) -> Needs {
-        let own = self.certificate.into_iter().map(|id| (id, Purpose::Proof));
-        own.chain(trusted(self.ca, self.crl)).collect()
+    /// Returns all certificate records that the pool references, even while TLS is disabled.
+    pub(crate) fn certificate_refs(&self) -> CertificateRefs {
+        let identity = self.certificate.into_iter().map(|id| (id, Purpose::Identity));
+        identity.chain(trust_refs(self.ca, self.crl)).collect()
     }
 }
 
 impl PoolRecord {
-    /// Whether its members are spoken to by HTTP/2.
-    pub(crate) fn speaks_http2(&self) -> bool {
-        let is_chosen = self.tls.is_enabled && self.tls.alpn == ["h2"];
-        self.protocol == PoolProtocol::H2 || (self.protocol == PoolProtocol::Http && is_chosen)
+    /// True if connections to members use HTTP/2.
+    pub(crate) fn uses_http2(&self) -> bool {
+        let is_alpn_h2_only = self.tls.is_enabled && self.tls.alpn == ["h2"];
+        self.protocol == PoolProtocol::H2 || (self.protocol == PoolProtocol::Http && is_alpn_h2_only)
     }
 }
 
@@ -200,11 +201,11 @@ impl PoolRecord {
 mod tests {
     use super::*;
 
-    /// Who changes what is expected here makes records unreadable that were written before.
+    /// Changing these expectations would make existing records unreadable.
     #[test]
-    fn tls_is_written_as_it_was_at_first() {
-        let of_clients = ClientTlsRecord {
-            dialect: DialectRecord { versions: vec![TlsVersion::Tls13], ciphers: Vec::new() },
+    fn stored_format_is_stable() {
+        let client_tls = ClientTlsRecord {
+            dialect: TlsOptionsRecord { versions: vec![TlsVersion::Tls13], ciphers: Vec::new() },
             authentication: Authentication::Mandatory,
             ca: Some(Uuid::nil()),
             crl: None,
@@ -212,17 +213,17 @@ mod tests {
             hsts: Some(HstsRecord { max_age_s: 5, includes_subdomains: true, is_preloaded: false }),
             alpn: vec!["http/1.1".to_owned()],
         };
-        let written = r#"{"dialect":{"versions":["TLSv1.3"]},"authentication":"mandatory","ca":"00000000-0000-0000-0000-000000000000","headers":["has_cert","cn"],"hsts":{"max_age_s":5,"includes_subdomains":true,"is_preloaded":false},"alpn":["http/1.1"]}"#;
-        assert_eq!(serde_json::to_string(&of_clients).unwrap(), written);
-        assert_eq!(serde_json::from_str::<ClientTlsRecord>(written).unwrap(), of_clients);
-        let of_members = MemberTlsRecord {
+        let json = r#"{"dialect":{"versions":["TLSv1.3"]},"authentication":"mandatory","ca":"00000000-0000-0000-0000-000000000000","headers":["has_cert","cn"],"hsts":{"max_age_s":5,"includes_subdomains":true,"is_preloaded":false},"alpn":["http/1.1"]}"#;
+        assert_eq!(serde_json::to_string(&client_tls).unwrap(), json);
+        assert_eq!(serde_json::from_str::<ClientTlsRecord>(json).unwrap(), client_tls);
+        let member_tls = MemberTlsRecord {
             is_enabled: true,
             verification: Verification::Ca,
             server_name: Some("a.example".to_owned()),
             ..MemberTlsRecord::default()
         };
-        let written = r#"{"is_enabled":true,"verification":"ca","server_name":"a.example"}"#;
-        assert_eq!(serde_json::to_string(&of_members).unwrap(), written);
-        assert_eq!(serde_json::from_str::<MemberTlsRecord>(written).unwrap(), of_members);
+        let json = r#"{"is_enabled":true,"verification":"ca","server_name":"a.example"}"#;
+        assert_eq!(serde_json::to_string(&member_tls).unwrap(), json);
+        assert_eq!(serde_json::from_str::<MemberTlsRecord>(json).unwrap(), member_tls);
     }
 }

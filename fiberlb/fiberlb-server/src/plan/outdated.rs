@@ -1,7 +1,7 @@
 //! Finds and reports resources that this version cannot fully serve because a newer one wrote them. Pure.
 //!
-//! The machine goes on with what it knew before. It has to say so: it works by the last change all the same, and whoever made that would take
-//! it for served.
+//! The node keeps their previous configuration. It still reports the latest change as applied, so without
+//! these errors the user would assume that the change is in effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,65 +15,81 @@ use uuid::Uuid;
 use super::{Plan, Pool, Target};
 use crate::{
     desired_state::{DesiredState, UnreadableRecords},
-    metadata::records::{ListenerRecord, PoolRecord, ShownRecord},
+    metadata::records::{ListenerRecord, ListenerTlsRecord, PoolRecord},
 };
 
-const OF_MEMBERS: &str = "this node runs an older version and cannot read the updated member";
+const UNREADABLE_MEMBER_REASON: &str = "this node runs an older version and cannot read the updated member";
 
-/// Whether a listener gets traffic all the same, and why it is not as it is wanted.
+/// Whether a listener still receives traffic, and why it differs from its desired state.
 pub(crate) type ListenerError = (bool, String);
 
-fn error(what: &str, is_known: bool) -> ListenerError {
-    let stays = if is_known { "; it keeps the previous configuration" } else { "" };
-    (is_known, format!("this node runs an older version and cannot read {what}{stays}"))
+fn unreadable_error(resource: &str, is_known: bool) -> ListenerError {
+    let suffix = if is_known { "; it keeps the previous configuration" } else { "" };
+    (is_known, format!("this node runs an older version and cannot read {resource}{suffix}"))
 }
 
-/// Listeners of which this program cannot read all that they need.
-pub(super) fn listeners(wanted: &DesiredState) -> BTreeMap<Uuid, ListenerError> {
-    let DesiredState { listeners, unread, .. } = wanted;
+/// Returns an error for each listener that depends on a record that this version cannot read.
+pub(super) fn listeners(desired: &DesiredState) -> BTreeMap<Uuid, ListenerError> {
+    let DesiredState { listeners, unreadable: unread, .. } = desired;
     if unread.is_empty() {
         return BTreeMap::new();
     }
-    let known = listeners.iter().filter_map(|(id, record)| Some((*id, of_listener(*id, record, wanted)?)));
+    let known =
+        listeners.iter().filter_map(|(id, record)| Some((*id, listener_error(*id, record, desired)?)));
     let unknown = unread.listeners.iter().filter(|id| !listeners.contains_key(id));
-    known.chain(unknown.map(|id| (*id, error("the listener", false)))).collect()
+    known.chain(unknown.map(|id| (*id, unreadable_error("the listener", false)))).collect()
 }
 
-fn of_listener(id: Uuid, record: &ListenerRecord, wanted: &DesiredState) -> Option<ListenerError> {
-    let DesiredState { balancers, pools, unread, .. } = wanted;
+fn listener_error(id: Uuid, record: &ListenerRecord, desired: &DesiredState) -> Option<ListenerError> {
+    let DesiredState { balancers, pools, unreadable: unread, .. } = desired;
     let balancer = balancers.get(&record.balancer);
-    let is_on = record.is_enabled && balancer.is_none_or(|balancer| balancer.is_enabled);
-    let answering = record.pools();
-    let records = answering.iter().filter_map(|pool| pools.get(pool)?.record.as_ref());
-    let shown = record.certificates.iter().flat_map(ShownRecord::needs);
-    let certificates = shown.chain(records.flat_map(|pool: &PoolRecord| pool.tls.needs()));
-    let mut parts = iter::once((id, "the listener"))
+    let is_enabled = record.is_enabled && balancer.is_none_or(|balancer| balancer.is_enabled);
+    let pool_ids = record.pools();
+    let pool_records = pool_ids.iter().filter_map(|pool| pools.get(pool)?.record.as_ref());
+    let server_certificates = record.certificates.iter().flat_map(ListenerTlsRecord::certificate_refs);
+    let certificates =
+        server_certificates.chain(pool_records.flat_map(|pool: &PoolRecord| pool.tls.certificate_refs()));
+    let mut dependencies = iter::once((id, "the listener"))
         .chain([(record.balancer, "the load balancer")])
-        .chain(answering.iter().map(|pool| (*pool, "a pool")))
+        .chain(pool_ids.iter().map(|pool| (*pool, "a pool")))
         .chain(certificates.map(|(certificate, _)| (certificate, "a certificate")));
-    if let Some((part, what)) = parts.find(|(part, _)| unread.has(*part) && (is_on || *part == id)) {
-        return Some(error(what, wanted.knows(part)));
+    if let Some((dependency, resource)) =
+        dependencies.find(|(dependency, _)| unread.contains(*dependency) && (is_enabled || *dependency == id))
+    {
+        return Some(unreadable_error(resource, desired.contains(dependency)));
     }
-    let floats =
-        |address| wanted.address_pools.pools.is_empty() || wanted.address_pools.of(address).is_some();
-    let may_float = balancer.and_then(|balancer| balancer.address).is_some_and(floats);
-    (unread.address_pools && is_on && may_float).then(|| error("the address pools", true))
+    let is_floating = |address| {
+        desired.address_pools.pools.is_empty() || desired.address_pools.containing(address).is_some()
+    };
+    let may_float = balancer.and_then(|balancer| balancer.address).is_some_and(is_floating);
+    (unread.address_pools && is_enabled && may_float).then(|| unreadable_error("the address pools", true))
 }
 
-/// The members of a pool that this program cannot read.
+/// Returns placeholders for the pool's members whose records this version cannot read.
 pub(super) fn members(pool: Uuid, unread: &UnreadableRecords) -> Vec<Arc<Member<Target>>> {
     let member = |(address, id): (_, Uuid)| {
-        let target =
-            Target { address, checked_at: address, interface: None, is_http2: false, proxy: None, tls: None };
+        let target = Target {
+            address,
+            check_address: address,
+            interface: None,
+            is_http2: false,
+            proxy: None,
+            tls: None,
+        };
         Arc::new(Member::new(id.as_u128(), target))
     };
     unread.members(pool).map(member).collect()
 }
 
 impl Pool {
-    /// What is to be said of members that are not as they are wanted.
+    /// Reports unreadable and blocked members as down.
     pub(crate) fn outdated(&self) -> impl Iterator<Item = Report<'_, Target>> {
-        let report = |member| Report { member, state: State::Down, is_in_turn: false, reason: OF_MEMBERS };
+        let report = |member| Report {
+            member,
+            state: State::Down,
+            is_in_turn: false,
+            reason: UNREADABLE_MEMBER_REASON,
+        };
         let blocked = self
             .blocked
             .iter()
@@ -83,7 +99,7 @@ impl Pool {
 }
 
 impl Plan {
-    /// Listeners that this program cannot serve at all, and why.
+    /// The listeners that this version cannot serve at all, with the reasons.
     pub(crate) fn unserved(&self) -> impl Iterator<Item = (Uuid, &str)> {
         let listeners = self.all_listeners();
         let served: BTreeSet<Uuid> = match self.outdated.is_empty() {
@@ -91,6 +107,6 @@ impl Plan {
             false => listeners.map(|listener| listener.id).collect(),
         };
         let unserved = self.outdated.iter().filter(move |(id, _)| !served.contains(id));
-        unserved.map(|(id, (_, why))| (*id, why.as_str()))
+        unserved.map(|(id, (_, reason))| (*id, reason.as_str()))
     }
 }

@@ -1,7 +1,7 @@
 //! Selects a port's listener by host name. Pure.
 //!
-//! An exact name comes before a wildcard, and that before the default listener. A request for an exact name
-//! costs one hash lookup.
+//! The order of precedence is exact name, wildcard, default listener. A request for an exact name costs one
+//! hash lookup.
 
 use std::{borrow::Cow, collections::HashMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,7 +24,7 @@ pub(crate) fn is_web_port(port: u16) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct HostRouter {
     exact: HashMap<String, Uuid>,
-    /// By the domain after `*.`.
+    /// Keyed by the domain after `*.`.
     wildcards: HashMap<String, Uuid>,
     /// The listeners that answer pending TLS-ALPN-01 challenges, also for names that no listener has yet.
     challenges: HashMap<String, Uuid>,
@@ -35,7 +35,7 @@ pub(crate) struct HostRouter {
     pub(crate) has_plaintext_sites: bool,
 }
 
-/// Keeps other projects' names from the default listener.
+/// Prevents the default listener from serving other projects' host names.
 #[derive(Debug)]
 struct OwnerFilter {
     names: Arc<HostNames>,
@@ -107,7 +107,7 @@ impl Plan {
             }
             let Some(tls) = &listener.tls else { continue };
             // Any HTTPS listener of the project can answer, but the CA may not pass the access rules of each.
-            let is_open = !tls.asks_clients() && listener.handling.entry.is_none();
+            let is_open = !tls.requests_client_certificate() && listener.handling.access.is_none();
             for host in tls.challenged_hosts() {
                 if is_open || !router.challenges.contains_key(host) {
                     insert(&mut router.challenges, host, host);

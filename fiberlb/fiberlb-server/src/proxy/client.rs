@@ -1,4 +1,4 @@
-//! One connection of a client: its requests, one after the other, and who answers each.
+//! Serves one client connection: reads its requests in order and routes each to a member.
 
 mod close;
 mod hosts;
@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_balance::{Member, Work};
+use fiberlb_balance::{LoadGuard, Member};
 use fiberlb_http::{Forwarded, Request, RequestSummary, Scheme};
 use tokio::{
     net::TcpStream,
@@ -32,7 +32,7 @@ use self::routing::LocalReply;
 use super::{
     WorkerContext,
     connection_limit::ConnectionPermit,
-    exchange::{Download, Exchange, Outcome, Waits},
+    exchange::{Download, Exchange, Outcome, WaitState},
     failure::Failure,
     frontend::{ConnectionGuard, Route},
     pipes,
@@ -42,502 +42,542 @@ use super::{
 };
 use crate::{
     access_log::Recorder,
-    handling::{Guest, HeadEdits, Identity, LocalResponse},
+    handling::{ClientPermit, HeadEdits, Identity, LocalResponse},
     metadata::{
-        handling::{Passed, RewriteRecord},
+        handling::{PassthroughHeaders, RewriteRecord},
         tls::CertificateHeader,
     },
     persistence::Session,
     plan::Target,
-    proxy_protocol::Ends,
+    proxy_protocol::AddressPair,
 };
 
-/// From the first byte of a head to its last, however patient the listener is.
-const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
-/// Members that a request is sent to before the client is told that it failed.
-const TRIES_MAX: usize = 4;
-/// How long a client may go on to send after it was told that nobody listens.
+/// The maximum time from the first to the last byte of a request head, even if the listener's timeout is
+/// longer.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of members tried for one request.
+const ATTEMPTS_MAX: usize = 4;
+/// How long a closing connection keeps discarding the client's data.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 
 /// A client's connection.
 #[derive(Debug)]
 pub(crate) struct Client {
-    line: Transport,
-    alarm: Timer,
+    transport: Transport,
+    timer: Timer,
     address: SocketAddr,
-    /// Where the client has connected to.
+    /// The address that the client connected to.
     server: SocketAddr,
     /// The peer that named the client in a PROXY header.
     proxy: Option<IpAddr>,
     forwarded: Forwarded,
-    /// What is not in it, as the client says that itself.
-    passed: Passed,
-    /// What is in it of the client's certificate.
-    told: Vec<CertificateHeader>,
-    /// `None`: the client was not asked for a certificate.
+    /// The forwarding headers that are passed through from the client, and so omitted from `forwarded`.
+    passed_headers: PassthroughHeaders,
+    /// The client certificate headers included in `forwarded`.
+    certificate_headers: Vec<CertificateHeader>,
+    /// `None` if no client certificate was requested.
     identity: Option<Rc<Identity>>,
-    guest: Guest,
+    guest: ClientPermit,
     worker: Rc<WorkerContext>,
-    inside: ConnectionGuard,
-    /// For whom the client has proved what it has to prove: [`Tls::audience`](crate::tls::Tls::audience).
-    secured_for: Option<Uuid>,
+    guard: ConnectionGuard,
+    /// The [`Tls::audience`](crate::tls::Tls::audience) for which the client completed its TLS handshake.
+    tls_audience: Option<Uuid>,
     login: Login,
     log: Recorder,
-    /// At the listener, and in the process. A request of HTTP/2 is in the place of its connection.
-    _places: Option<[ConnectionPermit; 3]>,
+    /// Permits of the connection limits. `None` for an HTTP/2 stream, which its connection's permits cover.
+    _permits: Option<[ConnectionPermit; 3]>,
 }
 
-/// What becomes of a client's connection.
+/// What to do with a client connection after a request.
 enum Next {
     Request,
-    /// It ends, and the client may still be sending.
+    /// Close, but first drain any data that the client is still sending.
     Linger,
     Close,
 }
 
-/// A request until it is answered.
-struct Trial {
+/// The state of a request across all attempts to forward it.
+struct PendingRequest {
     route: Rc<Route>,
     rewrite: Option<Arc<RewriteRecord>>,
-    /// No member gets it.
-    told: Option<Box<LocalReply>>,
+    /// Set if the proxy responds itself instead of forwarding the request.
+    local_reply: Option<Box<LocalReply>>,
     session: Session,
-    asked: RequestSummary,
+    summary: RequestSummary,
     is_head: bool,
     is_idempotent: bool,
-    /// Another member may get it while the first one may still work on it. What changes something could come into force there much later, and
-    /// undo what the client has changed since.
+    /// The method is safe, so the request may be retried while the first member is still processing it. A
+    /// mutating request could take effect there much later and overwrite the client's newer changes.
     is_safe: bool,
     expects_continue: bool,
-    /// It was sent already.
-    errand: Option<Errand>,
-    /// Who gets it next, if that is decided.
-    next: Option<Work<Target>>,
-    /// Who has failed it.
-    tried: Vec<u128>,
-    /// A member had it, and has not answered.
-    lost: Option<Lost>,
+    /// The current attempt, if the request has already been sent.
+    upstream: Option<UpstreamRequest>,
+    /// The member selected for the next attempt.
+    next_member: Option<LoadGuard<Target>>,
+    /// The IDs of the members that have failed this request.
+    failed_members: Vec<u128>,
+    /// Set once a member has received the request without responding.
+    unanswered: Option<UnansweredAttempt>,
 }
 
-/// The first member that has left a request unanswered. It may be the request that is too much for members, so one more gets it, but not a third.
-struct Lost {
+/// The first member that received a request without responding. The request itself may be what breaks
+/// members, so only one more is tried.
+struct UnansweredAttempt {
     member: u128,
-    /// How long the other one may be silent before it answers. After a time-out there is little left of the client's patience.
-    silence: Duration,
+    /// The response timeout for the second member. It is shortened after a timeout, because the client has
+    /// already waited long.
+    response_timeout: Duration,
 }
 
-/// A request that was given to a member.
-struct Errand {
-    member: Work<Target>,
-    line: Transport,
+/// A request that has been sent to a member.
+struct UpstreamRequest {
+    member: LoadGuard<Target>,
+    transport: Transport,
     upload: Upload,
     download: Download,
-    waits: Waits,
+    waits: WaitState,
     /// The connection had served another request before.
     is_reused: bool,
 }
 
 impl Client {
-    /// A client that has come in at a door.
+    /// Wraps a connection that a frontend has accepted.
     pub(crate) fn new(
         stream: TcpStream,
-        Ends { client: address, server }: Ends,
-        inside: ConnectionGuard,
-        guest: Guest,
-        places: [ConnectionPermit; 3],
+        AddressPair { client: address, server }: AddressPair,
+        guard: ConnectionGuard,
+        guest: ClientPermit,
+        permits: [ConnectionPermit; 3],
         worker: Rc<WorkerContext>,
     ) -> Self {
-        let route = inside.door().route();
+        let route = guard.frontend().route();
         route.counters.connections.add(1);
         Self {
-            line: Transport::new(stream, &worker.buffers),
-            alarm: Timer::new(Instant::now() + route.listener.client_data_timeout),
+            transport: Transport::new(stream, &worker.buffers),
+            timer: Timer::new(Instant::now() + route.listener.client_data_timeout),
             address,
             server,
             proxy: None,
-            forwarded: Forwarded::new(address.ip(), Scheme::Http, inside.door().port),
-            passed: Passed::default(),
-            told: Vec::new(),
+            forwarded: Forwarded::new(address.ip(), Scheme::Http, guard.frontend().port),
+            passed_headers: PassthroughHeaders::default(),
+            certificate_headers: Vec::new(),
             identity: None,
             guest,
             worker,
-            inside,
-            secured_for: None,
+            guard,
+            tls_audience: None,
             login: Login::default(),
             log: Recorder::default(),
-            _places: Some(places),
+            _permits: Some(permits),
         }
     }
 
     /// Serves the client until its connection ends.
     pub(crate) async fn run(mut self, proxy: Option<IpAddr>) {
         self.proxy = proxy;
-        self.inside.attend().await;
-        let Some(mut client) = self.greet().await else { return };
+        self.guard.register_waker().await;
+        let Some(mut client) = self.accept_tls().await else { return };
         match client.is_http2().await {
-            // For as long as the connection lasts, this task would keep what requests of HTTP/1.1 need.
+            // Use a new task, because this one would hold the memory for HTTP/1.1 state until the connection
+            // closes.
             Ok(true) => drop(spawn_local(client.serve_streams())),
-            Ok(false) => client.serve_all().await,
-            Err(next) => client.leave(next).await,
+            Ok(false) => client.serve_requests().await,
+            Err(next) => client.close_connection(next).await,
         }
     }
 
-    async fn serve_all(&mut self) {
+    async fn serve_requests(&mut self) {
         loop {
             let next = match self.receive().await {
-                Ok(trial) => self.serve(trial).await,
+                Ok(pending) => self.serve(pending).await,
                 Err(next) => next,
             };
             if !matches!(next, Next::Request) {
-                return self.leave(next).await;
+                return self.close_connection(next).await;
             }
-            self.log.finish(self.line.total_traffic());
+            self.log.finish(self.transport.total_traffic());
         }
     }
 
-    /// Ends the connection.
-    async fn leave(&mut self, next: Next) {
-        self.log.finish(self.line.total_traffic());
+    async fn close_connection(&mut self, next: Next) {
+        self.log.finish(self.transport.total_traffic());
         match next {
             Next::Linger => self.linger().await,
-            Next::Close if self.line.owes_last_word() => self.part().await,
+            Next::Close if self.transport.needs_close_notify() => self.send_close_notify().await,
             Next::Request | Next::Close => {}
         }
     }
 
-    /// Waits for the next request, and sends it to a member if a connection to one is at hand.
-    async fn receive(&mut self) -> Result<Trial, Next> {
-        let patience = self.inside.door().route().listener.client_data_timeout;
-        if self.line.input.is_empty() {
-            self.wait(Instant::now(), patience).await?;
+    /// Reads the next request, and sends it to a member immediately if a pooled connection is available.
+    async fn receive(&mut self) -> Result<PendingRequest, Next> {
+        let read_timeout = self.guard.frontend().route().listener.client_data_timeout;
+        if self.transport.input.is_empty() {
+            self.wait_for_data(Instant::now(), read_timeout).await?;
         }
-        let (mut seen, mut since) = (0, None);
+        let mut scanned_bytes = 0;
+        let mut since = None;
         loop {
-            if Self::is_astray(&self.inside, self.secured_for) {
+            if Self::is_stale(&self.guard, self.tls_audience) {
                 return Err(Next::Linger);
             }
-            self.heed_headers();
-            let begun = match Request::read(self.line.input.bytes(), seen) {
-                Ok(Some(request)) if self.inside.door().serves(request.host) => self.begin(&request),
+            self.refresh_forwarded_headers();
+            let result = match Request::read(self.transport.input.bytes(), scanned_bytes) {
+                Ok(Some(request)) if self.guard.frontend().serves(request.host) => {
+                    self.start_request(&request)
+                }
                 Ok(Some(request)) => match self.frontend_for(request.host) {
                     Some(frontend) => {
-                        self.move_to(&frontend).map_err(|failure| self.give_up(None, &failure))?;
-                        self.inside.attend().await;
+                        self.move_to(&frontend).map_err(|failure| self.fail_request(None, &failure))?;
+                        self.guard.register_waker().await;
                         continue;
                     }
                     None => self.misdirected(&request),
                 },
                 Ok(None) => {
-                    seen = self.line.input.bytes().len();
+                    scanned_bytes = self.transport.input.bytes().len();
                     let since = *since.get_or_insert_with(Instant::now);
-                    self.wait(since, patience.min(HEAD_TIME_MAX)).await?;
+                    self.wait_for_data(since, read_timeout.min(HEAD_TIMEOUT)).await?;
                     continue;
                 }
-                Err(refusal) => Err(Failure::Refused(refusal)),
+                Err(error) => Err(Failure::InvalidRequest(error)),
             };
-            return begun.map_err(|failure| self.give_up(None, &failure));
+            return result.map_err(|failure| self.fail_request(None, &failure));
         }
     }
 
-    /// Waits for something to arrive, from `since` on for as long as `patience` says.
-    async fn wait(&mut self, since: Instant, patience: Duration) -> Result<(), Next> {
-        let (line, alarm, door) = (&mut self.line, &mut self.alarm, self.inside.door());
-        let is_idle = line.input.is_empty();
-        let arrived = poll_fn(|cx| {
-            if let Poll::Ready(arrived) = line.poll_fill(cx) {
-                return Poll::Ready(arrived.map_err(Failure::of_client));
+    /// Waits for more data from the client, until `read_timeout` after `since`.
+    async fn wait_for_data(&mut self, since: Instant, read_timeout: Duration) -> Result<(), Next> {
+        let transport = &mut self.transport;
+        let timer = &mut self.timer;
+        let frontend = self.guard.frontend();
+        let is_idle = transport.input.is_empty();
+        let read = poll_fn(|cx| {
+            if let Poll::Ready(read) = transport.poll_fill(cx) {
+                return Poll::Ready(read.map_err(Failure::from_client_error));
             }
-            let until = since + patience;
-            let idle_until = door.idle_until(since).filter(|_| is_idle);
-            alarm
-                .poll(idle_until.map_or(until, |idle_until| idle_until.min(until)), cx)
-                .map(|()| Err(Failure::ClientSlow))
+            let deadline = since + read_timeout;
+            let idle_deadline = frontend.drain_deadline(since).filter(|_| is_idle);
+            let earliest = idle_deadline.map_or(deadline, |idle_deadline| idle_deadline.min(deadline));
+            timer.poll(earliest, cx).map(|()| Err(Failure::ClientTimeout))
         });
-        match arrived.await {
+        match read.await {
             Ok(0) | Err(_) if is_idle => Err(Next::Close),
-            Ok(0) => Err(self.give_up(None, &Failure::ClientGone(io::ErrorKind::UnexpectedEof.into()))),
+            Ok(0) => Err(self.fail_request(None, &Failure::ClientGone(io::ErrorKind::UnexpectedEof.into()))),
             Ok(_) => Ok(()),
-            Err(failure) => Err(self.give_up(None, &failure)),
+            Err(failure) => Err(self.fail_request(None, &failure)),
         }
     }
 
     /// Responds with 421. The request may be for another project, so it stays out of the access log.
-    fn misdirected(&self, request: &Request<'_>) -> Result<Trial, Failure> {
-        let upload = Upload::new(request, self.line.input.bytes()).map_err(Failure::of_request)?;
+    fn misdirected(&self, request: &Request<'_>) -> Result<PendingRequest, Failure> {
+        let upload = Upload::new(request, self.transport.input.bytes()).map_err(Failure::bad_request)?;
         let reply = LocalReply::new(LocalResponse::misdirected(), upload, request);
-        Ok(Trial { told: Some(Box::new(reply)), ..Trial::new(self.inside.door().route(), request) })
+        Ok(PendingRequest {
+            local_reply: Some(Box::new(reply)),
+            ..PendingRequest::new(self.guard.frontend().route(), request)
+        })
     }
 
-    /// Decides who gets a request, and sends it if a connection is at hand.
-    fn begin(&self, request: &Request<'_>) -> Result<Trial, Failure> {
-        let buffer = self.line.input.bytes();
-        let mut upload = Upload::new(request, buffer).map_err(Failure::of_request)?;
-        let route = self.inside.door().route();
+    /// Routes a request and selects a member. Sends the request if a pooled connection is available.
+    fn start_request(&self, request: &Request<'_>) -> Result<PendingRequest, Failure> {
+        let buffer = self.transport.input.bytes();
+        let mut upload = Upload::new(request, buffer).map_err(Failure::bad_request)?;
+        let route = self.guard.frontend().route();
         route.counters.requests.add(1);
         let client = route.listener.handling.client(self.address, request);
         self.log.begin(&route, client, Some(request));
-        let (route, rewrite) = match self.way(request, client.ip(), &route) {
-            Ok(way) => way,
-            Err(notice) => {
-                let told = Some(Box::new(LocalReply::new(notice, upload, request)));
-                return Ok(Trial { told, ..Trial::new(route, request) });
+        let (route, rewrite) = match self.route_request(request, client.ip(), &route) {
+            Ok(routing) => routing,
+            Err(response) => {
+                let local_reply = Some(Box::new(LocalReply::new(response, upload, request)));
+                return Ok(PendingRequest { local_reply, ..PendingRequest::new(route, request) });
             }
         };
-        route.retries.earn();
+        route.retries.deposit();
         let session = route.session(self.address, request.headers());
         self.login.observe(request);
-        let mut pinned = session;
-        pinned.member = self.login.member().or(session.member);
-        let chosen = route.choose(self.address, pinned, &[]);
-        let mut trial = Trial { session, rewrite, ..Trial::new(route, request) };
-        let Some(member) = chosen else { return Ok(trial) };
-        self.log.member(member.target.address);
-        let shared = || self.worker.at_hand(&member, self.address, trial.is_idempotent);
-        if let Some(mut line) = self.login.take(&member).or_else(shared)
-            && upload.begin(request, buffer, &self.forwarded, &self.head_edits(&trial), &mut line).is_ok()
+        let mut pinned_session = session;
+        pinned_session.member = self.login.member().or(session.member);
+        let selected_member = route.select_member(self.address, pinned_session, &[]);
+        let mut pending = PendingRequest { session, rewrite, ..PendingRequest::new(route, request) };
+        let Some(member) = selected_member else { return Ok(pending) };
+        self.log.set_member(member.target.address);
+        let take_pooled = || self.worker.take_pooled(&member, self.address, pending.is_idempotent);
+        if let Some(mut transport) = self.login.take(&member).or_else(take_pooled)
+            && upload
+                .send_head(request, buffer, &self.forwarded, &self.head_edits(&pending), &mut transport)
+                .is_ok()
         {
-            trial.errand = Some(trial.given_to(member, line, upload, true));
+            pending.upstream = Some(pending.new_attempt(member, transport, upload, true));
         } else {
-            trial.next = Some(member);
+            pending.next_member = Some(member);
         }
-        Ok(trial)
+        Ok(pending)
     }
 
-    /// Has a request answered, by one member or another.
-    async fn serve(&mut self, mut trial: Trial) -> Next {
-        if let Some(told) = trial.told.take() {
-            return self.tell(&trial, *told);
+    /// Serves a request, retrying on other members where allowed.
+    async fn serve(&mut self, mut pending: PendingRequest) -> Next {
+        if let Some(local_reply) = pending.local_reply.take() {
+            return self.send_local_reply(&pending, *local_reply);
         }
         loop {
-            let mut errand = match self.send(&mut trial).await {
-                Ok(errand) => errand,
-                Err(failure) => return self.give_up(Some(&trial), &failure),
+            let mut upstream = match self.send(&mut pending).await {
+                Ok(upstream) => upstream,
+                Err(failure) => return self.fail_request(Some(&pending), &failure),
             };
-            let silence = trial.route.listener.member_data_timeout;
+            let response_timeout = pending.route.listener.member_data_timeout;
             let exchange = Exchange {
-                client: &mut self.line,
-                member: &mut errand.line,
-                upload: &mut errand.upload,
-                download: &mut errand.download,
-                door: self.inside.door(),
-                route: &trial.route,
-                rewrite: trial.rewrite.as_deref(),
+                client: &mut self.transport,
+                member: &mut upstream.transport,
+                upload: &mut upstream.upload,
+                download: &mut upstream.download,
+                frontend: self.guard.frontend(),
+                route: &pending.route,
+                rewrite: pending.rewrite.as_deref(),
                 log: &self.log,
-                session: trial.session,
-                answers: &errand.member,
-                asked: trial.asked,
-                expects_continue: &mut trial.expects_continue,
-                silence: trial.lost.as_ref().map_or(silence, |lost| lost.silence),
-                waits: &mut errand.waits,
+                session: pending.session,
+                pool_member: &upstream.member,
+                summary: pending.summary,
+                expects_continue: &mut pending.expects_continue,
+                response_timeout: pending
+                    .unanswered
+                    .as_ref()
+                    .map_or(response_timeout, |unanswered| unanswered.response_timeout),
+                waits: &mut upstream.waits,
             };
-            let failure = match exchange.run(&mut self.alarm).await {
-                Ok(Outcome::Passed) => return self.finish(&trial.route, errand).await,
-                Ok(Outcome::Stranded) => {
-                    self.rescue(&mut trial, errand);
+            let failure = match exchange.run(&mut self.timer).await {
+                Ok(Outcome::Completed) => return self.finish(&pending.route, upstream).await,
+                Ok(Outcome::MemberDown) => {
+                    self.fail_over(&mut pending, upstream);
                     continue;
                 }
                 Err(failure) => failure,
             };
-            if errand.download.has_passed() {
-                self.blame(&trial.route, &errand.member, &failure);
-                return self.cut_off(&trial.route, &failure);
+            if upstream.download.is_head_forwarded() {
+                self.record_member_failure(&pending.route, &upstream.member, &failure);
+                return self.abort_response(&pending.route, &failure);
             }
-            if let Err(failure) = self.try_again(&mut trial, errand, failure) {
-                return self.give_up(Some(&trial), &failure);
+            if let Err(failure) = self.prepare_retry(&mut pending, upstream, failure) {
+                return self.fail_request(Some(&pending), &failure);
             }
         }
     }
 
-    /// Gives a request to a member, and to others if that one cannot be reached.
-    async fn send(&mut self, trial: &mut Trial) -> Result<Errand, Failure> {
-        if let Some(errand) = trial.errand.take() {
-            return Ok(errand);
+    /// Sends a request to the selected member, failing over to others if it is unreachable.
+    async fn send(&mut self, pending: &mut PendingRequest) -> Result<UpstreamRequest, Failure> {
+        if let Some(upstream) = pending.upstream.take() {
+            return Ok(upstream);
         }
         loop {
-            let member = trial.next.take().ok_or(Failure::NoMember)?;
-            self.log.member(member.target.address);
-            match self.reach(trial, &member).await {
-                Ok((line, upload)) => return Ok(trial.given_to(member, line, upload, false)),
+            let member = pending.next_member.take().ok_or(Failure::NoMember)?;
+            self.log.set_member(member.target.address);
+            match self.connect_and_send(pending, &member).await {
+                Ok((transport, upload)) => return Ok(pending.new_attempt(member, transport, upload, false)),
                 Err(failure) => {
-                    self.blame(&trial.route, &member, &failure);
-                    self.next_member(trial, &member, failure)?;
+                    self.record_member_failure(&pending.route, &member, &failure);
+                    self.select_next_member(pending, &member, failure)?;
                 }
             }
         }
     }
 
-    /// Connects to a member and sends it the request, which is still in the buffer. If the client takes it back before, the member gets none.
-    async fn reach(
+    /// Connects to a member and sends the buffered request, unless the client cancels it first.
+    async fn connect_and_send(
         &mut self,
-        trial: &Trial,
+        pending: &PendingRequest,
         member: &Member<Target>,
     ) -> Result<(Transport, Upload), Failure> {
-        let (client, patience) = (&mut self.line, trial.route.listener.member_connect_timeout);
-        let ends = Ends { client: self.address, server: self.server };
-        let mut connecting = pin!(timeout(patience, self.worker.connect(member, ends)));
+        let client = &mut self.transport;
+        let connect_timeout = pending.route.listener.member_connect_timeout;
+        let addresses = AddressPair { client: self.address, server: self.server };
+        let mut connecting = pin!(timeout(connect_timeout, self.worker.connect(member, addresses)));
         let connected = poll_fn(|cx| {
             if let Poll::Ready(Err(error)) = client.poll_write(&[], cx) {
-                return Poll::Ready(Err(Failure::of_client(error)));
+                return Poll::Ready(Err(Failure::from_client_error(error)));
             }
             connecting.as_mut().poll(cx).map(|connected| match connected {
-                Ok(connected) => connected.map_err(Failure::of_connecting),
-                Err(_elapsed) => Err(Failure::ConnectionSlow),
+                Ok(connected) => connected.map_err(Failure::from_connect_error),
+                Err(_elapsed) => Err(Failure::ConnectTimeout),
             })
         });
-        let mut line = connected.await?;
-        let buffer = self.line.input.bytes();
-        // It was read before, so it is there whole.
-        let request = Request::read(buffer, 0).map_err(Failure::Refused)?.ok_or(Failure::ClientSlow)?;
-        let mut upload = Upload::new(&request, buffer).map_err(Failure::of_request)?;
+        let mut transport = connected.await?;
+        let buffer = self.transport.input.bytes();
+        // The head has been parsed once, so it is complete.
+        let request =
+            Request::read(buffer, 0).map_err(Failure::InvalidRequest)?.ok_or(Failure::ClientTimeout)?;
+        let mut upload = Upload::new(&request, buffer).map_err(Failure::bad_request)?;
         upload
-            .begin(&request, buffer, &self.forwarded, &self.head_edits(trial), &mut line)
-            .map_err(Failure::of_connecting)?;
-        Ok((line, upload))
+            .send_head(&request, buffer, &self.forwarded, &self.head_edits(pending), &mut transport)
+            .map_err(Failure::from_connect_error)?;
+        Ok((transport, upload))
     }
 
-    /// A member was found down while it had a request, and has said nothing. Another one gets it that is well; without one, it stays where it is.
-    fn rescue(&self, trial: &mut Trial, mut errand: Errand) {
-        trial.tried.push(errand.member.id);
-        let other = trial.route.choose(self.address, trial.session, &trial.tried);
-        match other.filter(|other| !other.is_down() && trial.route.retries.spend()) {
-            Some(other) => {
-                trial.route.counters.retries.add(1);
-                trial.lose(errand.member.id, false);
-                trial.next = Some(other);
+    /// Moves a request to a healthy member after its member was marked down without responding. If that is
+    /// not possible, the request keeps waiting.
+    fn fail_over(&self, pending: &mut PendingRequest, mut upstream: UpstreamRequest) {
+        pending.failed_members.push(upstream.member.id);
+        let replacement = pending.route.select_member(self.address, pending.session, &pending.failed_members);
+        match replacement.filter(|replacement| !replacement.is_down() && pending.route.retries.try_withdraw())
+        {
+            Some(replacement) => {
+                pending.route.counters.retries.add(1);
+                pending.record_unanswered(upstream.member.id, false);
+                pending.next_member = Some(replacement);
             }
             None => {
-                trial.tried.pop();
-                errand.waits.stay();
-                trial.errand = Some(errand);
+                pending.failed_members.pop();
+                upstream.waits.disable_failover();
+                pending.upstream = Some(upstream);
             }
         }
     }
 
-    /// A request has failed of which the client has heard nothing. Fails as well if it may not be sent again.
-    fn try_again(&self, trial: &mut Trial, errand: Errand, failure: Failure) -> Result<(), Failure> {
-        let is_unheard = !errand.download.has_begun;
-        let has_timed_out = matches!(failure, Failure::MemberSlow);
-        let may_have_another = trial.may_have_another(errand.member.id) && (trial.is_safe || !has_timed_out);
-        let is_harmless = failure.is_undone() || may_have_another;
-        let may_repeat = is_unheard && errand.upload.is_kept() && is_harmless;
-        if !failure.is_undone() {
-            trial.lose(errand.member.id, has_timed_out);
+    /// Prepares to retry a request that failed before any response reached the client. Returns the failure if
+    /// a retry is not allowed.
+    fn prepare_retry(
+        &self,
+        pending: &mut PendingRequest,
+        upstream: UpstreamRequest,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        let has_no_response = !upstream.download.has_started;
+        let has_timed_out = matches!(failure, Failure::MemberTimeout);
+        let may_fail_over = pending.may_fail_over(upstream.member.id) && (pending.is_safe || !has_timed_out);
+        let is_harmless = failure.is_unprocessed() || may_fail_over;
+        let may_retry = has_no_response && upstream.upload.is_replayable() && is_harmless;
+        if !failure.is_unprocessed() {
+            pending.record_unanswered(upstream.member.id, has_timed_out);
         }
-        if errand.is_reused && is_unheard && matches!(failure, Failure::MemberGone(_)) {
-            // The member has ended an idle connection just when it was used, which says nothing about the member.
-            trial.next = Some(errand.member).filter(|_| may_repeat);
-            return if may_repeat { Ok(()) } else { Err(failure) };
+        if upstream.is_reused && has_no_response && matches!(failure, Failure::MemberGone(_)) {
+            // The member closed an idle connection just as it was reused. This does not count against its
+            // health.
+            pending.next_member = Some(upstream.member).filter(|_| may_retry);
+            return if may_retry { Ok(()) } else { Err(failure) };
         }
-        self.blame(&trial.route, &errand.member, &failure);
-        if may_repeat { self.next_member(trial, &errand.member, failure) } else { Err(failure) }
+        self.record_member_failure(&pending.route, &upstream.member, &failure);
+        if may_retry { self.select_next_member(pending, &upstream.member, failure) } else { Err(failure) }
     }
 
-    /// Has the request go to another member than this one. Fails if it may not, or if there is none: then nothing is
-    /// used up that others may repeat.
-    fn next_member(
+    /// Selects another member after `member` failed. Returns the failure, without spending retry budget, if a
+    /// retry is not allowed or no member is left.
+    fn select_next_member(
         &self,
-        trial: &mut Trial,
+        pending: &mut PendingRequest,
         member: &Member<Target>,
         failure: Failure,
     ) -> Result<(), Failure> {
-        trial.tried.push(member.id);
-        if !failure.is_members() || trial.tried.len() >= TRIES_MAX {
+        pending.failed_members.push(member.id);
+        if !failure.is_member_fault() || pending.failed_members.len() >= ATTEMPTS_MAX {
             return Err(failure);
         }
-        let other = trial.route.choose(self.address, trial.session, &trial.tried);
-        trial.next = other.filter(|_member| trial.route.retries.spend());
-        if trial.next.is_none() {
+        let replacement = pending.route.select_member(self.address, pending.session, &pending.failed_members);
+        pending.next_member = replacement.filter(|_member| pending.route.retries.try_withdraw());
+        if pending.next_member.is_none() {
             return Err(failure);
         }
-        trial.route.counters.retries.add(1);
+        pending.route.counters.retries.add(1);
         Ok(())
     }
 
-    fn head_edits<'a>(&self, trial: &'a Trial) -> HeadEdits<'a> {
+    fn head_edits<'a>(&self, pending: &'a PendingRequest) -> HeadEdits<'a> {
         HeadEdits {
-            handling: &trial.route.listener.handling,
-            rewrite: trial.rewrite.as_deref(),
+            handling: &pending.route.listener.handling,
+            rewrite: pending.rewrite.as_deref(),
             peer: self.address,
-            is_tls: self.secured_for.is_some(),
-            port: self.inside.door().port,
+            is_tls: self.tls_audience.is_some(),
+            port: self.guard.frontend().port,
         }
     }
 
-    fn blame(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
-        if failure.is_members() {
-            self.worker.blame(route, member, failure);
+    fn record_member_failure(&self, route: &Route, member: &Member<Target>, failure: &Failure) {
+        if failure.is_member_fault() {
+            self.worker.record_member_failure(route, member, failure);
         }
     }
 
-    /// The answer has passed: decides what both connections are good for.
-    async fn finish(&mut self, route: &Route, errand: Errand) -> Next {
-        let Errand { member, line: mut other, mut upload, download, .. } = errand;
+    /// Decides whether to reuse the client and member connections once the response has been forwarded.
+    async fn finish(&mut self, route: &Route, upstream: UpstreamRequest) -> Next {
+        let UpstreamRequest { member, transport: mut member_transport, mut upload, download, .. } = upstream;
         if let Some(pool) = &route.listener.pool {
             pool.members.answered(&member);
         }
         if download.is_tunnel {
-            // What has arrived and was not passed on yet goes first.
-            upload.let_go(&mut self.line.input);
-            pipes::run(&mut self.line, &mut other, &member, route, &mut self.alarm).await;
+            // Data that is already buffered goes through the tunnel first.
+            upload.discard_forwarded(&mut self.transport.input);
+            pipes::run(&mut self.transport, &mut member_transport, &member, route, &mut self.timer).await;
             return Next::Close;
         }
-        let (has_arrived, has_passed) = (upload.has_arrived(), upload.has_passed());
-        upload.finish(&mut self.line.input);
-        if download.keeps_member && has_passed && other.is_sent() && other.input.is_empty() {
-            match self.login.has_begun() && !member.target.is_http2 {
-                true => self.login.keep(&member, other),
-                false => self.worker.keep(&member, self.address, other),
+        let is_received = upload.is_received();
+        let is_forwarded = upload.is_forwarded();
+        upload.finish(&mut self.transport.input);
+        if download.keeps_member
+            && is_forwarded
+            && member_transport.is_flushed()
+            && member_transport.input.is_empty()
+        {
+            match self.login.has_started() && !member.target.is_http2 {
+                true => self.login.pin_connection(&member, member_transport),
+                false => self.worker.return_to_pool(&member, self.address, member_transport),
             }
-        } else if other.is_silent() {
-            // Who ends a connection first has its port blocked for a minute, and there are only so many.
-            other.break_off();
+        } else if member_transport.is_idle() {
+            // Reset the connection: closing first would hold an ephemeral port in `TIME_WAIT` for a minute.
+            member_transport.abort();
         }
-        match (has_arrived, download.keeps_client) {
+        match (is_received, download.keeps_client) {
             (true, true) => Next::Request,
-            // With something unread the kernel would break the connection off, and the client could lose the end of the answer.
-            (true, false) if self.line.is_silent() => Next::Close,
+            // Closing with unread data makes the kernel send a reset, and the client could lose the end of
+            // the response.
+            (true, false) if self.transport.is_idle() => Next::Close,
             _ => Next::Linger,
         }
     }
 }
 
-impl Trial {
+impl PendingRequest {
     fn new(route: Rc<Route>, request: &Request<'_>) -> Self {
         Self {
             route,
-            told: None,
+            local_reply: None,
             rewrite: None,
             session: Session::default(),
-            asked: request.asked(),
+            summary: request.summary(),
             is_head: request.method == "HEAD",
             is_idempotent: request.is_idempotent(),
             is_safe: request.is_safe(),
             expects_continue: request.expects_continue,
-            errand: None,
-            next: None,
-            tried: Vec::new(),
-            lost: None,
+            upstream: None,
+            next_member: None,
+            failed_members: Vec::new(),
+            unanswered: None,
         }
     }
 
-    /// The request at a member to which it was written.
-    fn given_to(&self, member: Work<Target>, line: Transport, upload: Upload, is_reused: bool) -> Errand {
-        // Where hardly anybody is up, members get requests that are known to be down.
-        let waits = Waits::new(self.is_safe && self.may_have_another(member.id) && !member.is_down());
-        Errand { member, line, upload, download: Download::default(), waits, is_reused }
+    /// Creates the state of an attempt that has been written to `member`.
+    fn new_attempt(
+        &self,
+        member: LoadGuard<Target>,
+        transport: Transport,
+        upload: Upload,
+        is_reused: bool,
+    ) -> UpstreamRequest {
+        // If too few members are up, requests also go to members that are marked down.
+        let may_move = self.is_safe && self.may_fail_over(member.id) && !member.is_down();
+        let waits = WaitState::new(may_move);
+        UpstreamRequest { member, transport, upload, download: Download::default(), waits, is_reused }
     }
 
-    /// Whether one more member may get the request if this one has had it and does not answer.
-    fn may_have_another(&self, member: u128) -> bool {
-        self.is_idempotent && self.lost.as_ref().is_none_or(|lost| lost.member == member)
+    /// Whether another member may be tried if `member` received the request and does not respond.
+    fn may_fail_over(&self, member: u128) -> bool {
+        self.is_idempotent && self.unanswered.as_ref().is_none_or(|unanswered| unanswered.member == member)
     }
 
-    /// A member leaves the request unanswered, maybe for as long as it may.
-    fn lose(&mut self, member: u128, has_timed_out: bool) {
+    /// Records that `member` did not respond, and sets the timeout for the next attempt.
+    fn record_unanswered(&mut self, member: u128, has_timed_out: bool) {
         let listener = &self.route.listener;
-        let usual = listener.member_data_timeout;
-        let silence = if has_timed_out { usual.min(listener.member_connect_timeout) } else { usual };
-        let lost = self.lost.get_or_insert(Lost { member, silence });
-        lost.silence = lost.silence.min(silence);
+        let data_timeout = listener.member_data_timeout;
+        let response_timeout =
+            if has_timed_out { data_timeout.min(listener.member_connect_timeout) } else { data_timeout };
+        let unanswered = self.unanswered.get_or_insert(UnansweredAttempt { member, response_timeout });
+        unanswered.response_timeout = unanswered.response_timeout.min(response_timeout);
     }
 }

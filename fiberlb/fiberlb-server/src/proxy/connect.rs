@@ -1,6 +1,6 @@
 //! Gets a pooled or new connection to a member.
 //!
-//! Where members are told by the PROXY protocol who the client is, their connections are that client's alone.
+//! A connection that starts with a PROXY header identifies one client, so it is never shared with others.
 
 use std::{io, net::SocketAddr, rc::Rc};
 
@@ -10,72 +10,76 @@ use tokio::{io::AsyncWriteExt as _, net::TcpStream};
 use super::{WorkerContext, buffer::BufferPool, transport::Transport};
 use crate::{
     plan::Target,
-    proxy_protocol::{self, Ends},
-    tls::explain,
+    proxy_protocol::{self, AddressPair},
+    tls::describe_tls_error,
 };
 
 impl WorkerContext {
-    /// A connection that takes a request of this client at once.
-    pub(super) fn at_hand(
+    /// Returns a pooled connection or HTTP/2 stream that this client can use immediately.
+    pub(super) fn take_pooled(
         &self,
         member: &Member<Target>,
         client: SocketAddr,
-        is_repeatable: bool,
+        is_idempotent: bool,
     ) -> Option<Transport> {
-        let sole_user = sole_user(&member.target, client);
+        let exclusive_client = exclusive_client(&member.target, client);
         if member.target.is_http2 {
             return self
-                .trunks
-                .join(member, sole_user)
-                .map(|stream| Transport::translated(stream, &self.buffers));
+                .http2_pool
+                .open_stream(member, exclusive_client)
+                .map(|stream| Transport::from_http2(stream, &self.buffers));
         }
-        self.spares.take(member, sole_user, is_repeatable)
+        self.http1_pool.take(member, exclusive_client, is_idempotent)
     }
 
-    /// Makes a connection for a client, or one more stream in one that others have just made.
-    pub(super) async fn connect(&self, member: &Member<Target>, ends: Ends) -> io::Result<Transport> {
+    /// Opens a connection to a member. For HTTP/2 it may instead open a stream on a connection that another
+    /// request has just established.
+    pub(super) async fn connect(
+        &self,
+        member: &Member<Target>,
+        addresses: AddressPair,
+    ) -> io::Result<Transport> {
         if member.target.is_http2 {
-            let stream = self.trunks.connect(member, ends, &self.buffers).await?;
-            return Ok(Transport::translated(stream, &self.buffers));
+            let stream = self.http2_pool.connect(member, addresses, &self.buffers).await?;
+            return Ok(Transport::from_http2(stream, &self.buffers));
         }
-        meet(dial(&member.target, ends).await?, &member.target, &self.buffers).await
+        let stream = dial(&member.target, addresses).await?;
+        establish_transport(stream, &member.target, &self.buffers).await
     }
 
-    /// Keeps a connection on which nothing is under way, for the next request that may use it.
-    pub(super) fn keep(&self, member: &Member<Target>, client: SocketAddr, line: Transport) {
-        self.spares.keep(member, sole_user(&member.target, client), line);
+    /// Returns an idle connection to the pool.
+    pub(super) fn return_to_pool(&self, member: &Member<Target>, client: SocketAddr, transport: Transport) {
+        self.http1_pool.put(member, exclusive_client(&member.target, client), transport);
     }
 }
 
-/// For whom alone connections to a member are. `None`: for anybody.
-pub(super) fn sole_user(target: &Target, client: SocketAddr) -> Option<SocketAddr> {
+/// The only client that may use a connection to `target`, or `None` if it can be shared.
+pub(super) fn exclusive_client(target: &Target, client: SocketAddr) -> Option<SocketAddr> {
     target.proxy.map(|_version| client)
 }
 
-/// Connects, and tells the member who the client is, if it wants to know, before anything else.
-pub(super) async fn dial(target: &Target, ends: Ends) -> io::Result<TcpStream> {
+/// Opens a TCP connection, and sends the PROXY header first if the pool uses one.
+pub(super) async fn dial(target: &Target, addresses: AddressPair) -> io::Result<TcpStream> {
     let mut stream = crate::dial::tcp(target.address, target.interface)?.connect(target.address).await?;
     stream.set_nodelay(true)?;
     if let Some(version) = target.proxy {
-        stream.write_all(&proxy_protocol::header(version, ends)).await?;
+        stream.write_all(&proxy_protocol::header(version, addresses)).await?;
     }
     Ok(stream)
 }
 
-/// Speaks TLS with a member that does, once there is a connection.
-///
-/// # Errors
-/// It does not, or its certificate is wrong, or it does not speak HTTP/2 over it where it should.
-pub(super) async fn meet(
+/// Wraps a member connection, with a TLS handshake if the pool uses TLS. Fails if the handshake fails or an
+/// HTTP/2 member does not negotiate HTTP/2.
+pub(super) async fn establish_transport(
     stream: TcpStream,
     target: &Target,
     buffers: &Rc<BufferPool>,
 ) -> io::Result<Transport> {
     let Some(tls) = &target.tls else { return Ok(Transport::new(stream, buffers)) };
-    let mut line = Transport::to_member(stream, tls.session()?, buffers);
-    line.handshake().await.map_err(explain)?;
-    if target.is_http2 && !line.is_http2() {
+    let mut transport = Transport::tls_to_member(stream, tls.session()?, buffers);
+    transport.handshake().await.map_err(describe_tls_error)?;
+    if target.is_http2 && !transport.is_http2() {
         return Err(io::Error::other("the member did not negotiate HTTP/2 (ALPN)"));
     }
-    Ok(line)
+    Ok(transport)
 }

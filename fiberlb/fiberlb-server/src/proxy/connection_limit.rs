@@ -1,7 +1,7 @@
 //! Connection limits of listeners and of the process, across workers.
 //!
-//! Who finds no room waits in the kernel, but for one connection at each worker, which waits there. On a shared port, and beyond a
-//! project's budget, connections are dropped and counted instead.
+//! At the limit, each worker holds one accepted connection and the rest wait in the kernel's backlog. On a
+//! shared port, and beyond a project's budget, connections are dropped and counted instead.
 
 use std::{
     pin::pin,
@@ -18,76 +18,76 @@ use crate::plan::Listener;
 
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionLimit {
-    taken: AtomicU32,
+    in_use: AtomicU32,
     changed: Notify,
 }
 
-/// The room for clients of all listeners. If they took every file that the process may open, nobody could reach a member any more. Clones are
-/// of the same house.
+/// Limits client connections across all listeners, so that file descriptors remain for member connections.
+/// Clones share the count.
 #[derive(Debug, Clone)]
 pub(crate) struct ProcessLimit {
-    room: Arc<ConnectionLimit>,
-    places: u32,
+    connections: Arc<ConnectionLimit>,
+    capacity: u32,
 }
 
-/// The place of one connection. It is free again when this is dropped.
+/// A permit for one connection, released on drop.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit(Arc<ConnectionLimit>);
 
 impl ConnectionLimit {
-    /// How many places are taken.
-    pub(crate) fn taken(&self) -> u32 {
-        self.taken.load(Relaxed)
+    /// The number of permits in use.
+    pub(crate) fn in_use(&self) -> u32 {
+        self.in_use.load(Relaxed)
     }
 
-    /// Waits until there is room for one more. `places` says how many there are (0: any number); it is asked again after
+    /// Waits for a permit. `capacity` returns the limit (0 is unlimited), and is called again after
     /// [`look`](Self::look).
-    pub(crate) async fn enter(self: &Arc<Self>, places: impl Fn() -> u32) -> ConnectionPermit {
+    pub(crate) async fn acquire(self: &Arc<Self>, capacity: impl Fn() -> u32) -> ConnectionPermit {
         loop {
             let mut changed = pin!(self.changed.notified());
-            // From here on no place that becomes free is missed.
+            // Register before checking, so that no release is missed.
             changed.as_mut().enable();
-            if self.take(places()) {
+            if self.try_increment(capacity()) {
                 return ConnectionPermit(Arc::clone(self));
             }
             changed.await;
         }
     }
 
-    /// The same for who does not wait.
-    pub(crate) fn try_enter(self: &Arc<Self>, places: u32) -> Option<ConnectionPermit> {
-        self.take(places).then(|| ConnectionPermit(Arc::clone(self)))
+    /// Returns a permit if one is available now.
+    pub(crate) fn try_acquire(self: &Arc<Self>, capacity: u32) -> Option<ConnectionPermit> {
+        self.try_increment(capacity).then(|| ConnectionPermit(Arc::clone(self)))
     }
 
-    fn take(&self, places: u32) -> bool {
-        let more = |taken: u32| (places == 0 || taken < places).then_some(taken + 1);
-        self.taken.fetch_update(Relaxed, Relaxed, more).is_ok()
+    fn try_increment(&self, capacity: u32) -> bool {
+        let increment = |in_use: u32| (capacity == 0 || in_use < capacity).then_some(in_use + 1);
+        self.in_use.fetch_update(Relaxed, Relaxed, increment).is_ok()
     }
 
-    /// Has all who wait look again.
-    pub(crate) fn look(&self) {
+    /// Wakes all waiters so that they check the limit again.
+    pub(crate) fn wake_waiters(&self) {
         self.changed.notify_waiters();
     }
 }
 
 impl ProcessLimit {
-    /// A house with as many places.
-    pub(crate) fn new(places: u32) -> Self {
-        Self { room: Arc::default(), places }
+    pub(crate) fn new(capacity: u32) -> Self {
+        Self { connections: Arc::default(), capacity }
     }
 
-    /// How many clients the project of a listener may have; 0: any number. Each takes a second file for its member, so with a quarter of the places
-    /// a project leaves more than half of all files to the others.
-    pub(crate) fn share(&self, listener: &Listener) -> u32 {
-        let default = if listener.tenant.is_alone { 0 } else { self.places.div_ceil(4) };
+    /// The connection budget of a listener's project; 0 is unlimited. Each client needs a second file
+    /// descriptor for its member, so the default of a quarter leaves more than half of the descriptors to
+    /// other projects.
+    pub(crate) fn project_budget(&self, listener: &Listener) -> u32 {
+        let default = if listener.tenant.is_only_tenant { 0 } else { self.capacity.div_ceil(4) };
         listener.tenant.connections_max.unwrap_or(default)
     }
 
     /// Charges a connection to the listener's project, or counts its refusal.
     pub(crate) fn charge_project(&self, route: &Route) -> Option<ConnectionPermit> {
-        let permit = route.listener.tenant.room.try_enter(self.share(&route.listener));
+        let permit = route.listener.tenant.connections.try_acquire(self.project_budget(&route.listener));
         if permit.is_none() {
-            route.counters.failed(&Failure::ProjectBudget);
+            route.counters.record_failure(&Failure::ProjectBudget);
         }
         permit
     }
@@ -95,32 +95,32 @@ impl ProcessLimit {
     /// Charges a connection on a shared port to a listener and its project, or counts its refusal.
     pub(super) fn charge_shared(&self, frontend: &Frontend) -> Option<[ConnectionPermit; 2]> {
         let route = frontend.route();
-        let Some(permit) = route.room.try_enter(frontend.places()) else {
-            route.counters.failed(&Failure::ConnectionLimit);
+        let Some(permit) = route.connection_limit.try_acquire(frontend.connections_max()) else {
+            route.counters.record_failure(&Failure::ConnectionLimit);
             return None;
         };
         Some([permit, self.charge_project(&route)?])
     }
 
-    /// Waits until there is room for one more client of a listener.
-    pub(crate) async fn enter(&self, door: &Frontend) -> ConnectionPermit {
-        self.room.enter(|| if door.is_closed() { 0 } else { self.places }).await
+    /// Waits for a permit. The limit does not apply once the frontend is closed.
+    pub(crate) async fn acquire(&self, frontend: &Frontend) -> ConnectionPermit {
+        self.connections.acquire(|| if frontend.is_closed() { 0 } else { self.capacity }).await
     }
 
-    /// The same for who does not wait.
-    pub(crate) fn try_enter(&self) -> Option<ConnectionPermit> {
-        self.room.try_enter(self.places)
+    /// Returns a permit if one is available now.
+    pub(crate) fn try_acquire(&self) -> Option<ConnectionPermit> {
+        self.connections.try_acquire(self.capacity)
     }
 
-    /// Has all who wait look again.
-    pub(crate) fn look(&self) {
-        self.room.look();
+    /// Wakes all waiters so that they check the limit again.
+    pub(crate) fn wake_waiters(&self) {
+        self.connections.wake_waiters();
     }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.0.taken.fetch_sub(1, Relaxed);
+        self.0.in_use.fetch_sub(1, Relaxed);
         self.0.changed.notify_one();
     }
 }
@@ -133,23 +133,25 @@ mod tests {
 
     use super::*;
 
-    async fn enter(room: &Arc<ConnectionLimit>, places: &Cell<u32>) -> ConnectionPermit {
-        room.enter(|| places.get()).await
+    async fn acquire(limit: &Arc<ConnectionLimit>, capacity: &Cell<u32>) -> ConnectionPermit {
+        limit.acquire(|| capacity.get()).await
     }
 
     #[tokio::test]
-    async fn who_finds_no_room_waits_for_a_place_or_for_more_of_them() {
-        let (room, places) = (Arc::new(ConnectionLimit::default()), Cell::new(2));
-        let (first, _second) = (enter(&room, &places).await, enter(&room, &places).await);
-        let mut waiting = pin!(enter(&room, &places));
+    async fn acquire_waits_for_release_or_higher_limit() {
+        let limit = Arc::new(ConnectionLimit::default());
+        let capacity = Cell::new(2);
+        let first = acquire(&limit, &capacity).await;
+        let _second = acquire(&limit, &capacity).await;
+        let mut waiting = pin!(acquire(&limit, &capacity));
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(first);
         let _third = waiting.await;
-        let mut waiting = pin!(enter(&room, &places));
+        let mut waiting = pin!(acquire(&limit, &capacity));
         assert!(waiting.as_mut().now_or_never().is_none());
-        places.set(3);
-        room.look();
+        capacity.set(3);
+        limit.wake_waiters();
         let _fourth = waiting.await;
-        assert_eq!(room.taken(), 3);
+        assert_eq!(limit.in_use(), 3);
     }
 }

@@ -1,8 +1,8 @@
 //! The pool of idle connections to members.
 //!
-//! The one that was used last is used next, so that as many stay as are needed and the others end. Members end connections too, and mostly
-//! do so after some seconds without a request. Whether one has is looked at before it is used again. It may still end just then, which is
-//! why requests that must not reach a member twice only get a connection that was in use a moment ago.
+//! Reuse is LIFO, so surplus connections expire. Members also close idle connections, usually after a few
+//! seconds, so each is checked before reuse. That check can race with the close, so non-idempotent requests
+//! only get recently used connections.
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,79 +15,90 @@ use fiberlb_balance::Member;
 use super::transport::Transport;
 use crate::plan::Target;
 
-/// Sweeps that a connection outlives without a request: it waits for 4 seconds, and many servers for 5.
+/// The number of sweeps that an idle connection survives. That is up to 4 seconds; many servers close
+/// after 5.
 const AGE_MAX: u64 = 3;
-/// The same for requests that cannot be repeated: less than 2 seconds, which is what the most impatient servers wait.
-const AGE_SURE: u64 = 1;
-/// Of all members together, for each worker.
-const SPARES_MAX: usize = 4_096;
+/// The age limit for non-idempotent requests: under 2 seconds, the shortest keep-alive timeout that servers
+/// use.
+const NON_IDEMPOTENT_AGE_MAX: u64 = 1;
+/// Per worker, across all members.
+const IDLE_CONNECTIONS_MAX: usize = 4_096;
 
-/// Whose connections they are: a member's, by its id, and the only client's that may use them, if there is one.
-type Owner = (u128, Option<SocketAddr>);
+/// The member's ID, and the client that the connections are reserved for, if any.
+type PoolKey = (u128, Option<SocketAddr>);
 
-/// The connections of one worker. Time passes for them with each [`sweep`](Self::sweep), so that no request has to ask for the time.
+/// One worker's idle connections. Age is counted in calls to [`sweep`](Self::sweep), so requests need not
+/// read the clock.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionPool {
-    /// In the order of their last use.
-    lines: RefCell<HashMap<Owner, Vec<IdleConnection>>>,
+    /// Least recently used first.
+    idle: RefCell<HashMap<PoolKey, Vec<IdleConnection>>>,
     count: Cell<usize>,
     sweeps: Cell<u64>,
 }
 
 #[derive(Debug)]
 struct IdleConnection {
-    line: Transport,
-    member: Target,
-    /// Sweeps that there had been when it was last used.
-    since: u64,
+    transport: Transport,
+    target: Target,
+    /// The sweep count when the connection was last used.
+    idle_since: u64,
 }
 
 impl ConnectionPool {
-    /// A connection to a member, as far as is known in order.
+    /// Takes an idle connection to `member` that still appears to be open.
     pub(crate) fn take(
         &self,
         member: &Member<Target>,
-        sole_user: Option<SocketAddr>,
-        is_repeatable: bool,
+        exclusive_client: Option<SocketAddr>,
+        is_idempotent: bool,
     ) -> Option<Transport> {
-        let mut lines = self.lines.borrow_mut();
-        let spares = lines.get_mut(&(member.id, sole_user))?;
-        let age_max = if is_repeatable { AGE_MAX } else { AGE_SURE };
-        while self.sweeps.get() - spares.last()?.since <= age_max {
-            let spare = spares.pop()?;
+        let mut idle = self.idle.borrow_mut();
+        let connections = idle.get_mut(&(member.id, exclusive_client))?;
+        let age_max = if is_idempotent { AGE_MAX } else { NON_IDEMPOTENT_AGE_MAX };
+        while self.sweeps.get() - connections.last()?.idle_since <= age_max {
+            let connection = connections.pop()?;
             self.count.set(self.count.get() - 1);
-            if spare.member == member.target && spare.line.is_silent() {
-                return Some(spare.line);
+            if connection.target == member.target && connection.transport.is_idle() {
+                return Some(connection.transport);
             }
         }
         None
     }
 
-    /// Keeps a connection on which nothing is under way.
-    pub(crate) fn keep(&self, member: &Member<Target>, sole_user: Option<SocketAddr>, mut line: Transport) {
-        if self.count.get() < SPARES_MAX && !line.is_shared() {
-            line.input.rest();
-            let spare = IdleConnection { line, member: member.target.clone(), since: self.sweeps.get() };
-            self.lines.borrow_mut().entry((member.id, sole_user)).or_default().push(spare);
+    /// Adds an idle connection, unless the pool is full.
+    pub(crate) fn put(
+        &self,
+        member: &Member<Target>,
+        exclusive_client: Option<SocketAddr>,
+        mut transport: Transport,
+    ) {
+        if self.count.get() < IDLE_CONNECTIONS_MAX && !transport.is_multiplexed() {
+            transport.input.release_if_empty();
+            let connection =
+                IdleConnection { transport, target: member.target.clone(), idle_since: self.sweeps.get() };
+            self.idle.borrow_mut().entry((member.id, exclusive_client)).or_default().push(connection);
             self.count.set(self.count.get() + 1);
         }
     }
 
-    /// Ends those that nobody has needed for a while, and those that their members have ended. To be called each second.
+    /// Drops connections that have expired or that the member has closed. Call once per second.
     pub(crate) fn sweep(&self) {
         let sweeps = self.sweeps.get() + 1;
         self.sweeps.set(sweeps);
-        let mut lines = self.lines.borrow_mut();
-        lines.retain(|_, spares| {
-            spares.retain(|spare| sweeps - spare.since <= AGE_MAX && spare.line.is_silent());
-            !spares.is_empty()
+        let mut idle = self.idle.borrow_mut();
+        idle.retain(|_, connections| {
+            connections.retain(|connection| {
+                sweeps - connection.idle_since <= AGE_MAX && connection.transport.is_idle()
+            });
+            !connections.is_empty()
         });
-        self.count.set(lines.values().map(Vec::len).sum());
+        self.count.set(idle.values().map(Vec::len).sum());
     }
 
-    /// Ends all, because the process has too much open.
+    /// Closes all connections, to free file descriptors.
     pub(crate) fn clear(&self) {
-        self.lines.borrow_mut().clear();
+        self.idle.borrow_mut().clear();
         self.count.set(0);
     }
 }

@@ -1,8 +1,9 @@
 //! Identifies an accepted client and dispatches it to its protocol.
 //!
-//! A proxy may speak for itself: version 2 of the PROXY protocol has the command `LOCAL` for its health checks, and version 1 has `UNKNOWN`, or
-//! the proxy's own address. Either way the connection counts as if there were no header (`doc/proxy-protocol.txt`, §2.1 and §2.2): the client is
-//! the proxy, and the rules for clients hold for it as for any other.
+//! A proxy may connect on its own behalf, for example for health checks: with the `LOCAL` command in version
+//! 2 of the PROXY protocol, and with `UNKNOWN` or its own address in version 1. Such a connection is treated
+//! as if it had no header (`doc/proxy-protocol.txt`, §2.1 and §2.2): the proxy is the client, and the usual
+//! access rules apply to it.
 
 use std::{io, net::SocketAddr, rc::Rc, time::Duration};
 
@@ -13,91 +14,104 @@ use super::{
     ConnectionGuard, Failure, WorkerContext, client::Client, connection_limit::ConnectionPermit, tcp,
 };
 use crate::{
-    handling::Guest,
+    handling::ClientPermit,
     plan::Listener,
-    proxy_protocol::{self, Ends},
+    proxy_protocol::{self, AddressPair},
 };
 
-/// Until a proxy has told who its client is.
-const HEADER_TIME: Duration = Duration::from_secs(10);
+const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Applies a listener's access rules to a new connection. The client behind a PROXY header is checked later.
-pub(crate) fn screen(listener: &Listener, stream: &TcpStream, peer: SocketAddr) -> Option<Guest> {
+pub(crate) fn check_access(
+    listener: &Listener,
+    stream: &TcpStream,
+    peer: SocketAddr,
+) -> Option<ClientPermit> {
     let tenant = &listener.tenant;
-    if tenant.has_foreign() && stream.local_addr().is_ok_and(|own| tenant.is_foreign(own.ip())) {
+    if tenant.has_foreign_addresses() && stream.local_addr().is_ok_and(|local| tenant.is_foreign(local.ip()))
+    {
         return None;
     }
-    if listener.is_proxy(peer.ip()) { Some(Guest::default()) } else { listener.handling.enter(peer.ip()) }
+    if listener.is_proxy(peer.ip()) {
+        Some(ClientPermit::default())
+    } else {
+        listener.handling.admit(peer.ip())
+    }
 }
 
-/// Serves whoever has connected from `address`, until the connection ends.
-pub(crate) async fn receive(
+/// Serves a connection accepted from `address` until it closes.
+pub(crate) async fn serve_connection(
     mut stream: TcpStream,
     address: SocketAddr,
-    inside: ConnectionGuard,
-    guest: Guest,
-    places: [ConnectionPermit; 3],
+    guard: ConnectionGuard,
+    guest: ClientPermit,
+    permits: [ConnectionPermit; 3],
     worker: Rc<WorkerContext>,
 ) {
-    let Some((ends, is_told)) = introduced(&mut stream, address, &inside).await else { return };
-    let route = inside.door().route();
-    let (handling, client) = (&route.listener.handling, ends.client.ip());
-    // A proxy has come in without being looked at, so its client is. For others, the rules may have changed while they waited for room.
+    let Some((addresses, is_proxied)) = identify_client(&mut stream, address, &guard).await else { return };
+    let route = guard.frontend().route();
+    let handling = &route.listener.handling;
+    let client = addresses.client.ip();
+    // A trusted proxy skipped the access check, so check its client now. Check direct clients again, because
+    // the rules may have changed while they waited for a permit.
     let guest =
-        if is_told { handling.enter(client) } else { Some(guest).filter(|_| handling.allows(client)) };
+        if is_proxied { handling.admit(client) } else { Some(guest).filter(|_| handling.allows(client)) };
     let Some(guest) = guest else { return };
     if route.listener.is_tcp {
-        // Nobody could tell it why.
-        if guest.is_surplus {
+        // TCP has no error response, so just close.
+        if guest.is_over_limit {
             return;
         }
-        inside.attend().await;
-        tcp::serve(stream, ends, &route, &worker).await;
+        guard.register_waker().await;
+        tcp::serve(stream, addresses, &route, &worker).await;
     } else {
-        // Its requests go by newer rules, once there are any.
+        // Do not hold on to this route: each request uses the current one.
         drop(route);
-        Client::new(stream, ends, inside, guest, places, worker).run(is_told.then_some(address.ip())).await;
+        let proxy = is_proxied.then_some(address.ip());
+        Client::new(stream, addresses, guard, guest, permits, worker).run(proxy).await;
     }
 }
 
-/// The ends of the client's own connection, and whether a proxy has told them, as it has to. `None`: it does not.
-async fn introduced(
+/// Returns the addresses of the client's original connection, and whether the peer is a trusted proxy.
+/// Returns `None` if such a proxy sends no valid PROXY header.
+async fn identify_client(
     stream: &mut TcpStream,
     address: SocketAddr,
-    inside: &ConnectionGuard,
-) -> Option<(Ends, bool)> {
-    let ends = Ends { client: address, server: stream.local_addr().ok()? };
-    let route = inside.door().route();
+    guard: &ConnectionGuard,
+) -> Option<(AddressPair, bool)> {
+    let addresses = AddressPair { client: address, server: stream.local_addr().ok()? };
+    let route = guard.frontend().route();
     if !route.listener.is_proxy(address.ip()) {
-        return Some((ends, false));
+        return Some((addresses, false));
     }
-    let told = timeout(HEADER_TIME, read_header(stream)).await;
-    match told.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(told) => Some((told.unwrap_or(ends), true)),
+    let header = timeout(PROXY_HEADER_TIMEOUT, read_header(stream)).await;
+    match header.unwrap_or_else(|_elapsed| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(header) => Some((header.unwrap_or(addresses), true)),
         Err(error) => {
-            let failure = Failure::Introduction(error);
-            route.counters.failed(&failure);
+            let failure = Failure::ProxyHeader(error);
+            route.counters.record_failure(&failure);
             tracing::debug!(listener = %route.listener.id, proxy = %address, error = %chain(&failure), "a proxy is not let in");
             None
         }
     }
 }
 
-/// Takes the header off the connection, and nothing of what is behind it.
-async fn read_header(stream: &mut TcpStream) -> io::Result<Option<Ends>> {
-    let (mut buffer, mut taken) = (vec![0; proxy_protocol::BYTES_MAX], 0);
+/// Reads the PROXY header without consuming any data after it.
+async fn read_header(stream: &mut TcpStream) -> io::Result<Option<AddressPair>> {
+    let mut buffer = vec![0; proxy_protocol::BYTES_MAX];
+    let mut consumed = 0;
     loop {
-        let seen = stream.peek(&mut buffer[taken..]).await?;
-        if seen == 0 {
+        let peeked = stream.peek(&mut buffer[consumed..]).await?;
+        if peeked == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let header = proxy_protocol::read(&buffer[..taken + seen]);
+        let header = proxy_protocol::read(&buffer[..consumed + peeked]);
         let header = header.map_err(|malformed| io::Error::new(io::ErrorKind::InvalidData, malformed))?;
-        let end = header.map_or(taken + seen, |header| header.bytes);
-        stream.read_exact(&mut buffer[taken..end]).await?;
+        let end = header.map_or(consumed + peeked, |header| header.length);
+        stream.read_exact(&mut buffer[consumed..end]).await?;
         if let Some(header) = header {
-            return Ok(header.ends);
+            return Ok(header.addresses);
         }
-        taken = end;
+        consumed = end;
     }
 }

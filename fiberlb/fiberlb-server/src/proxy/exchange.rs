@@ -1,7 +1,8 @@
-//! One request at one member: the request goes there and the answer comes back, at the same time if need be.
+//! Forwards one request to one member and relays the response, concurrently if necessary.
 //!
-//! Each side is read only when the other one has taken what came before. So nobody's data piles up here, and whoever is slow slows down who
-//! talks to him. It is one state machine instead of two tasks, as nearly every request is over after it was polled twice.
+//! Each side is read only after the other has accepted the previous data, so a slow peer applies backpressure
+//! and nothing accumulates here. This is one state machine instead of two tasks because almost every request
+//! completes in two polls.
 
 use std::{
     future::poll_fn,
@@ -26,69 +27,68 @@ use crate::{
     access_log::Recorder, metadata::handling::RewriteRecord, persistence::Session, plan::Target, tls::HSTS,
 };
 
-/// Bytes after which other connections of the worker have their turn.
-const TURN_BYTES: u64 = 512 << 10;
-/// How long a client that waits for `100 Continue` waits for the member's. Some servers never send it, so nobody is to wait for ever (RFC 9110
-/// §10.1.1). Most clients go on by themselves after about as long.
-const WORD_WITHIN: Duration = Duration::from_secs(1);
+/// The number of bytes after which an exchange yields to the worker's other tasks.
+const YIELD_BYTES: u64 = 512 << 10;
+/// How long to wait for the member's `100 Continue` before the proxy sends its own. Some servers never send
+/// one (RFC 9110 §10.1.1), and most clients stop waiting after about this long.
+const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 
-/// What there is to know of a request and its surroundings while it is under way.
+/// An in-flight request, with its connections and configuration.
 pub(super) struct Exchange<'a> {
     pub(super) client: &'a mut Transport,
     pub(super) member: &'a mut Transport,
     pub(super) upload: &'a mut Upload,
     pub(super) download: &'a mut Download,
-    pub(super) door: &'a Frontend,
+    pub(super) frontend: &'a Frontend,
     pub(super) route: &'a Route,
     pub(super) rewrite: Option<&'a RewriteRecord>,
     pub(super) log: &'a Recorder,
     pub(super) session: Session,
-    /// Who answers.
-    pub(super) answers: &'a Member<Target>,
-    pub(super) asked: RequestSummary,
-    /// The client sends no data before it is told to.
+    /// The pool member at the other end of `member`.
+    pub(super) pool_member: &'a Member<Target>,
+    pub(super) summary: RequestSummary,
+    /// The client waits for `100 Continue` before it sends the body.
     pub(super) expects_continue: &'a mut bool,
-    /// How long the member may say nothing before it has begun to answer.
-    pub(super) silence: Duration,
-    pub(super) waits: &'a mut Waits,
+    /// The member's inactivity timeout until its response starts.
+    pub(super) response_timeout: Duration,
+    pub(super) waits: &'a mut WaitState,
 }
 
-/// Whom the request and the answer wait for.
+/// Which side each direction is blocked on, and the state for computing timeouts.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
+pub(super) struct WaitState {
     upload: Option<Side>,
     download: Option<Side>,
-    /// When something has moved last.
-    moved_at: Option<Instant>,
+    /// When data was last transferred.
+    last_progress_at: Option<Instant>,
     /// When the member got the request.
     sent_at: Option<Instant>,
     /// The client has closed its side, or at least stopped sending.
     is_client_closed: bool,
-    pace: MinimumRate,
-    /// Another member may get the request if this one is found down before it has said anything.
-    may_leave: bool,
+    minimum_rate: MinimumRate,
+    /// The request may move to another member if this one is marked down before it responds.
+    may_fail_over: bool,
 }
 
-impl Waits {
-    /// Of a request that was just given to a member.
-    pub(super) fn new(may_leave: bool) -> Self {
-        Self { may_leave, sent_at: Some(Instant::now()), ..Self::default() }
+impl WaitState {
+    /// The state of a request that has just been sent.
+    pub(super) fn new(may_fail_over: bool) -> Self {
+        Self { may_fail_over, sent_at: Some(Instant::now()), ..Self::default() }
     }
 
-    /// Nobody else can have the request.
-    pub(super) fn stay(&mut self) {
-        self.may_leave = false;
+    pub(super) fn disable_failover(&mut self) {
+        self.may_fail_over = false;
     }
 }
 
-/// How an exchange ends, if nobody has failed.
+/// The result of an exchange that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// The answer has passed.
-    Passed,
-    /// The member was found down, and has said nothing. It may still do so.
-    Stranded,
+    /// The whole response was forwarded.
+    Completed,
+    /// The member was marked down before it responded. It may still respond.
+    MemberDown,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -97,18 +97,18 @@ enum Side {
     Member,
 }
 
-/// An answer while it passes from a member to a client.
+/// The state of a response being forwarded from a member to a client.
 #[derive(Debug, Default)]
 pub(super) struct Download {
-    /// How much of the member's buffer was looked at without finding a whole head.
-    seen: usize,
-    /// How much of it belongs to the answer's data.
-    arrived: usize,
-    /// What is left of the data; `None`: the client has got no head yet that counts.
+    /// Bytes of the member's buffer already scanned without finding a complete head.
+    scanned_bytes: usize,
+    /// Bytes of the member's buffer that belong to the body and await forwarding.
+    pending_bytes: usize,
+    /// The body's framing state. `None` until the final response head has been forwarded.
     body: Option<Body>,
-    /// The member has said something.
-    pub(super) has_begun: bool,
-    /// From here on it is another protocol.
+    /// At least one byte has been received from the member.
+    pub(super) has_started: bool,
+    /// The connection has switched protocols.
     pub(super) is_tunnel: bool,
     /// The client may send another request.
     pub(super) keeps_client: bool,
@@ -116,7 +116,7 @@ pub(super) struct Download {
     pub(super) keeps_member: bool,
     /// A head had to be repaired.
     is_repaired: bool,
-    /// The client cannot read chunks.
+    /// The client does not support chunked encoding.
     dechunks: bool,
     /// Server-sent events, whose clients leave by closing the connection.
     is_event_stream: bool,
@@ -127,71 +127,79 @@ impl Download {
     /// Parses a head, from a copy in `repaired` if it is sloppy but unambiguous.
     fn read_head<'a>(
         &mut self,
-        arrived: &'a [u8],
-        asked: RequestSummary,
+        received: &'a [u8],
+        summary: RequestSummary,
         repaired: &'a mut Option<Vec<u8>>,
     ) -> Result<Option<ResponseHead<'a>>, Failure> {
-        let fault = match ResponseHead::read(arrived, self.seen, asked) {
+        let fault = match ResponseHead::read(received, self.scanned_bytes, summary) {
             Ok(head) => return Ok(head),
-            Err(refusal) => refusal.fault,
+            Err(error) => error.fault,
         };
-        let refused = || Failure::AnswerRefused(fault);
+        let invalid_response = || Failure::InvalidResponse(fault);
         if !matches!(fault, Fault::LineBreak | Fault::ContentLength | Fault::TwoFramings) {
-            return Err(refused());
+            return Err(invalid_response());
         }
-        let (head, original_bytes) = repair_response_head(arrived).ok_or_else(refused)?;
-        let mut head =
-            ResponseHead::read(repaired.insert(head), 0, asked).ok().flatten().ok_or_else(refused)?;
-        (head.head_bytes, self.is_repaired) = (original_bytes, true);
+        let (head, original_bytes) = repair_response_head(received).ok_or_else(invalid_response)?;
+        let mut head = ResponseHead::read(repaired.insert(head), 0, summary)
+            .ok()
+            .flatten()
+            .ok_or_else(invalid_response)?;
+        head.head_bytes = original_bytes;
+        self.is_repaired = true;
         Ok(Some(head))
     }
 
-    /// Takes what has arrived of the body. Returns its length, and what the client gets if that differs.
-    fn take(&mut self, body: &mut Body, arrived: &[u8]) -> Result<(usize, Option<Vec<u8>>), Failure> {
-        let before = body.clone();
+    /// Parses received body data. Returns the number of bytes consumed, and the bytes to forward if they had
+    /// to be transcoded.
+    fn parse_body(&mut self, body: &mut Body, received: &[u8]) -> Result<(usize, Option<Vec<u8>>), Failure> {
+        let checkpoint = body.clone();
         if !self.dechunks
-            && let Ok(bytes) = body.take(arrived)
+            && let Ok(bytes) = body.take(received)
         {
             return Ok((bytes, None));
         }
-        (*body, self.keeps_member) = (before, false);
-        let mut output = Vec::with_capacity(arrived.len());
-        let bytes = body.transcode(arrived, !self.dechunks, &mut output).map_err(Failure::AnswerRefused)?;
+        *body = checkpoint;
+        self.keeps_member = false;
+        let mut output = Vec::with_capacity(received.len());
+        let bytes =
+            body.transcode(received, !self.dechunks, &mut output).map_err(Failure::InvalidResponse)?;
         Ok((bytes, Some(output)))
     }
 
-    /// Whether the client has got a part of it.
-    pub(super) fn has_passed(&self) -> bool {
+    /// Whether the final response head has been sent to the client.
+    pub(super) fn is_head_forwarded(&self) -> bool {
         self.body.is_some()
     }
 }
 
 impl Exchange<'_> {
-    /// Returns when the answer has passed, whatever is left of the request, or when another member should get it.
-    pub(super) async fn run(mut self, alarm: &mut Timer) -> Result<Outcome, Failure> {
+    /// Runs until the response has been forwarded, even if the upload is incomplete, or until the request
+    /// should fail over.
+    pub(super) async fn run(mut self, timer: &mut Timer) -> Result<Outcome, Failure> {
         poll_fn(|cx| {
             loop {
-                let ended = self.poll(cx);
-                let has_moved = self.count();
-                if let Poll::Ready(ended) = ended {
-                    return Poll::Ready(ended.map(|()| Outcome::Passed));
+                let result = self.poll(cx);
+                let has_progressed = self.record_traffic();
+                if let Poll::Ready(result) = result {
+                    return Poll::Ready(result.map(|()| Outcome::Completed));
                 }
-                if self.is_stranded() {
-                    return Poll::Ready(Ok(Outcome::Stranded));
+                if self.should_fail_over() {
+                    return Poll::Ready(Ok(Outcome::MemberDown));
                 }
-                let moved_at = match self.waits.moved_at {
-                    Some(at) if !has_moved => at,
-                    _ => self.note_move(),
+                let last_progress_at = match self.waits.last_progress_at {
+                    Some(at) if !has_progressed => at,
+                    _ => self.record_progress(),
                 };
-                if !self.waits_for_word() {
-                    let (side, until) = self.patience(moved_at);
-                    ready!(alarm.poll(until, cx));
-                    let is_clients = side == Side::Client;
-                    let failure = if is_clients { Failure::ClientSlow } else { Failure::MemberSlow };
+                if !self.awaits_continue() {
+                    let (side, deadline) = self.next_deadline(last_progress_at);
+                    ready!(timer.poll(deadline, cx));
+                    let is_client_timeout = side == Side::Client;
+                    let failure =
+                        if is_client_timeout { Failure::ClientTimeout } else { Failure::MemberTimeout };
                     return Poll::Ready(Err(failure));
                 }
-                ready!(alarm.poll(moved_at + self.silence.min(WORD_WITHIN), cx));
-                self.give_word()?;
+                ready!(timer.poll(last_progress_at + self.response_timeout.min(CONTINUE_TIMEOUT), cx));
+                self.send_continue()?;
             }
         })
         .await
@@ -201,25 +209,26 @@ impl Exchange<'_> {
         if let Poll::Ready(Err(failure)) = self.poll_upload(cx) {
             return Poll::Ready(Err(failure));
         }
-        if self.download.closes_on_down && self.answers.is_down() {
+        if self.download.closes_on_down && self.pool_member.is_down() {
             return Poll::Ready(Err(Failure::marked_down()));
         }
         let download = self.poll_download(cx);
-        if download.is_pending() && self.upload.has_passed() && self.waits.download == Some(Side::Member) {
+        if download.is_pending() && self.upload.is_forwarded() && self.waits.download == Some(Side::Member) {
             self.watch_client(cx)?;
         }
         download
     }
 
-    /// Notices an HTTP/1 client that leaves while the member is silent. An orderly close may be a half-close, so it counts only on request.
+    /// Detects an HTTP/1 client that disconnects while waiting for the member. EOF may be a half-close, so it
+    /// aborts the request only for event streams or with `abort_on_close`.
     fn watch_client(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
-        while !self.waits.is_client_closed && !self.client.is_shared() && !self.client.input.is_full() {
+        while !self.waits.is_client_closed && !self.client.is_multiplexed() && !self.client.input.is_full() {
             match self.client.poll_fill(cx) {
                 Poll::Pending => break,
                 // A pipelined request.
                 Poll::Ready(Ok(1..)) => {}
                 Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                    return Err(Failure::of_client(error));
+                    return Err(Failure::from_client_error(error));
                 }
                 Poll::Ready(_) => self.waits.is_client_closed = true,
             }
@@ -232,18 +241,18 @@ impl Exchange<'_> {
         }
     }
 
-    /// Passes on what is left of the request.
+    /// Forwards the rest of the request.
     fn poll_upload(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
         while !self.upload.is_declined() {
             self.waits.upload = Some(Side::Member);
-            match ready!(self.member.poll_write(self.upload.waiting(&self.client.input), cx)) {
-                Ok(0) if self.upload.has_arrived() => break,
+            match ready!(self.member.poll_write(self.upload.pending(&self.client.input), cx)) {
+                Ok(0) if self.upload.is_received() => break,
                 Ok(0) => {
                     self.waits.upload = Some(Side::Client);
                     ready!(self.poll_request(cx))?;
                 }
-                Ok(bytes) => self.upload.pass(bytes),
-                // What it has answered can still be read.
+                Ok(bytes) => self.upload.advance(bytes),
+                // The member's response may still be readable.
                 Err(_) => self.upload.decline(),
             }
         }
@@ -253,188 +262,199 @@ impl Exchange<'_> {
 
     /// Waits for more of the request.
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
-        if self.download.has_begun || !self.upload.is_kept() || self.client.input.is_full() {
-            self.upload.let_go(&mut self.client.input);
+        if self.download.has_started || !self.upload.is_replayable() || self.client.input.is_full() {
+            self.upload.discard_forwarded(&mut self.client.input);
         }
-        if self.is_over_turn(cx) {
+        if self.should_yield(cx) {
             return Poll::Pending;
         }
-        if ready!(self.client.poll_fill(cx)).map_err(Failure::of_client)? == 0 {
+        if ready!(self.client.poll_fill(cx)).map_err(Failure::from_client_error)? == 0 {
             return Poll::Ready(Err(Failure::ClientGone(io::ErrorKind::UnexpectedEof.into())));
         }
         *self.expects_continue = false;
-        Poll::Ready(self.upload.take(&self.client.input).map_err(Failure::of_request))
+        Poll::Ready(self.upload.parse_body(&self.client.input).map_err(Failure::bad_request))
     }
 
-    /// Passes on the answer.
+    /// Forwards the response.
     fn poll_download(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
         loop {
             self.waits.download = Some(Side::Client);
-            let waiting = &self.member.input.bytes()[..self.download.arrived];
-            let bytes = ready!(self.client.poll_write(waiting, cx)).map_err(Failure::of_client)?;
+            let pending = &self.member.input.bytes()[..self.download.pending_bytes];
+            let bytes = ready!(self.client.poll_write(pending, cx)).map_err(Failure::from_client_error)?;
             self.member.input.consume(bytes);
-            self.download.arrived -= bytes;
-            if self.download.arrived > 0 {
+            self.download.pending_bytes -= bytes;
+            if self.download.pending_bytes > 0 {
                 continue;
             }
             if self.download.is_tunnel || self.download.body.as_ref().is_some_and(Body::is_complete) {
                 return Poll::Ready(Ok(()));
             }
             self.waits.download = Some(Side::Member);
-            if self.is_over_turn(cx) {
+            if self.should_yield(cx) {
                 return Poll::Pending;
             }
-            if ready!(self.member.poll_fill(cx)).map_err(Failure::of_member)? == 0 {
-                return Poll::Ready(self.member_ended());
+            if ready!(self.member.poll_fill(cx)).map_err(Failure::from_member_error)? == 0 {
+                return Poll::Ready(self.handle_member_eof());
             }
-            self.download.has_begun = true;
-            self.take_answer()?;
+            self.download.has_started = true;
+            self.process_response()?;
         }
     }
 
-    /// The member sends nothing more, which may be how it ends its answer.
-    fn member_ended(&self) -> Result<(), Failure> {
-        let is_whole = self.download.body.as_ref().is_some_and(Body::may_end_here);
-        if is_whole { Ok(()) } else { Err(Failure::MemberGone(io::ErrorKind::UnexpectedEof.into())) }
+    /// Handles EOF from the member, which is valid only if the body may end here.
+    fn handle_member_eof(&self) -> Result<(), Failure> {
+        let is_complete = self.download.body.as_ref().is_some_and(Body::may_end_here);
+        if is_complete { Ok(()) } else { Err(Failure::MemberGone(io::ErrorKind::UnexpectedEof.into())) }
     }
 
-    /// Takes what has arrived from the member.
-    fn take_answer(&mut self) -> Result<(), Failure> {
+    /// Processes the data received from the member.
+    fn process_response(&mut self) -> Result<(), Failure> {
         if let Some(mut body) = self.download.body.clone() {
-            let (bytes, transcoded) = self.download.take(&mut body, self.member.input.bytes())?;
+            let (bytes, transcoded) = self.download.parse_body(&mut body, self.member.input.bytes())?;
             self.download.body = Some(body);
             let Some(output) = transcoded else {
-                self.download.arrived = bytes;
+                self.download.pending_bytes = bytes;
                 return Ok(());
             };
             self.member.input.consume(bytes);
-            return self.client.write(&mut [IoSlice::new(&output)]).map_err(Failure::of_client);
+            return self.client.write(&mut [IoSlice::new(&output)]).map_err(Failure::from_client_error);
         }
-        while self.download.body.is_none() && self.pass_head()? {}
+        while self.download.body.is_none() && self.forward_head()? {}
         Ok(())
     }
 
-    /// Writes the head of an answer, and what is there of its data; false if it is not there whole.
-    fn pass_head(&mut self) -> Result<bool, Failure> {
-        let arrived = self.member.input.bytes();
+    /// Forwards a response head and any body data received with it. Returns false if the head is incomplete.
+    fn forward_head(&mut self) -> Result<bool, Failure> {
+        let received = self.member.input.bytes();
         let mut repaired = None;
-        let Some(mut answer) = self.download.read_head(arrived, self.asked, &mut repaired)? else {
-            self.download.seen = arrived.len();
+        let Some(mut response) = self.download.read_head(received, self.summary, &mut repaired)? else {
+            self.download.scanned_bytes = received.len();
             return Ok(false);
         };
-        let mut body = Body::new(answer.framing);
-        let behind = &arrived[answer.head_bytes..];
-        self.download.dechunks = answer.needs_dechunking();
-        self.download.keeps_member = answer.keeps_member && !self.download.is_repaired;
-        let (data_bytes, transcoded) = self.download.take(&mut body, behind)?;
-        answer.keeps_client &= self.upload.has_arrived() && !self.door.is_closed();
+        let mut body = Body::new(response.framing);
+        let after_head = &received[response.head_bytes..];
+        self.download.dechunks = response.needs_dechunking();
+        self.download.keeps_member = response.keeps_member && !self.download.is_repaired;
+        let (body_bytes, transcoded) = self.download.parse_body(&mut body, after_head)?;
+        response.keeps_client &= self.upload.is_received() && !self.frontend.is_closed();
 
-        let (is_interim, taken) = (answer.is_interim(), answer.head_bytes + data_bytes);
-        if !is_interim || answer.status == 100 {
+        let is_interim = response.is_interim();
+        let consumed = response.head_bytes + body_bytes;
+        if !is_interim || response.status == 100 {
             *self.expects_continue = false;
         }
         if !self.route.hsts().is_empty() {
-            answer.leave_out(HSTS);
+            response.leave_out(HSTS);
         }
-        let mut added = match is_interim {
+        let mut extra_headers = match is_interim {
             true => String::new(),
-            false => self.route.headers(self.session, self.answers.id, &answer),
+            false => self.route.response_headers(self.session, self.pool_member.id, &response),
         };
         if let Some(rewrite) = self.rewrite {
-            rewrite.response_head(&mut answer, &mut added);
+            rewrite.response_head(&mut response, &mut extra_headers);
         }
-        let mut pieces = answer.for_client_with(&added);
-        pieces.push(transcoded.as_deref().unwrap_or_else(|| &behind[..data_bytes]));
-        let written = self.client.write(&mut pieces);
-        drop(pieces);
+        let mut slices = response.for_client_with(&extra_headers);
+        slices.push(transcoded.as_deref().unwrap_or_else(|| &after_head[..body_bytes]));
+        let written = self.client.write(&mut slices);
+        drop(slices);
         if !is_interim {
-            self.record_response(answer.status);
-            self.download.is_tunnel = answer.framing == Framing::Tunnel;
-            self.download.keeps_client = answer.keeps_client;
+            self.record_response(response.status);
+            self.download.is_tunnel = response.framing == Framing::Tunnel;
+            self.download.keeps_client = response.keeps_client;
             if !body.is_complete() {
-                self.download.is_event_stream = is_event_stream(&answer);
-                self.download.closes_on_down = self.route.closes_on_down(self.answers);
+                self.download.is_event_stream = is_event_stream(&response);
+                self.download.closes_on_down = self.route.closes_on_down(self.pool_member);
             }
             self.download.body = Some(body);
-            self.upload.let_go(&mut self.client.input);
-            self.client.input.rest();
+            self.upload.discard_forwarded(&mut self.client.input);
+            self.client.input.release_if_empty();
         }
-        self.download.seen = 0;
-        self.member.input.consume(taken);
-        if !self.client.is_sent() {
-            self.member.input.rest();
+        self.download.scanned_bytes = 0;
+        self.member.input.consume(consumed);
+        if !self.client.is_flushed() {
+            self.member.input.release_if_empty();
         }
-        written.map(|()| true).map_err(Failure::of_client)
+        written.map(|()| true).map_err(Failure::from_client_error)
     }
 
     fn record_response(&self, status: u16) {
-        self.route.counters.answered(status);
-        self.log.status(status);
-        self.answers.stats.record_latency(self.waits.sent_at.map(|at| at.elapsed()).unwrap_or_default());
+        self.route.counters.record_response(status);
+        self.log.set_status(status);
+        let latency = self.waits.sent_at.map(|at| at.elapsed()).unwrap_or_default();
+        self.pool_member.stats.record_latency(latency);
         if status >= 500 {
-            self.answers.stats.record_error();
+            self.pool_member.stats.record_error();
         }
     }
 
-    /// Whether it is the turn of others. Then this goes on behind them.
-    fn is_over_turn(&self, cx: &Context<'_>) -> bool {
-        let is_over = self.client.traffic().received + self.member.traffic().received > TURN_BYTES;
-        if is_over {
+    /// Whether the task should yield to others. If so, this also reschedules it.
+    fn should_yield(&self, cx: &Context<'_>) -> bool {
+        let should_yield = self.client.traffic().received + self.member.traffic().received > YIELD_BYTES;
+        if should_yield {
             cx.waker().wake_by_ref();
         }
-        is_over
+        should_yield
     }
 
-    /// Counts what has passed since the last time; whether that was anything.
-    fn count(&mut self) -> bool {
-        let (client, member) = (self.client.take_traffic(), self.member.take_traffic());
-        self.route.counters.passed(client);
-        self.waits.pace.receive(client.received);
-        client.is_any() || member.is_any()
+    /// Records the traffic since the last call, and returns whether there was any.
+    fn record_traffic(&mut self) -> bool {
+        let client = self.client.take_traffic();
+        let member = self.member.take_traffic();
+        self.route.counters.record_traffic(client);
+        self.waits.minimum_rate.record_received(client.received);
+        client.is_nonzero() || member.is_nonzero()
     }
 
-    /// Something has moved just now.
-    fn note_move(&mut self) -> Instant {
+    /// Restarts the inactivity timeouts and returns the current time.
+    fn record_progress(&mut self) -> Instant {
         let now = Instant::now();
         let is_client_awaited = self.waits.upload == Some(Side::Client)
-            && !self.waits_for_word()
-            && !self.download.has_passed()
+            && !self.awaits_continue()
+            && !self.download.is_head_forwarded()
             && !self.upload.is_stream();
-        if is_client_awaited || self.waits.pace.is_client_awaited() {
-            self.waits.pace.wait(now, is_client_awaited);
+        if is_client_awaited || self.waits.minimum_rate.is_client_awaited() {
+            self.waits.minimum_rate.set_waiting(now, is_client_awaited);
         }
-        *self.waits.moved_at.insert(now)
+        *self.waits.last_progress_at.insert(now)
     }
 
-    /// Whether the member has been found down since it got the request, and another one can have it. Whoever finds that out wakes this task.
-    fn is_stranded(&self) -> bool {
-        self.waits.may_leave && self.answers.is_down() && !self.download.has_begun && self.upload.is_kept()
+    /// Whether the member has been marked down and the request can be sent to another. Marking a member down
+    /// wakes this task.
+    fn should_fail_over(&self) -> bool {
+        self.waits.may_fail_over
+            && self.pool_member.is_down()
+            && !self.download.has_started
+            && self.upload.is_replayable()
     }
 
-    /// Whether the client waits until it is told to send the data.
-    fn waits_for_word(&self) -> bool {
+    /// Whether the client is waiting for `100 Continue`.
+    fn awaits_continue(&self) -> bool {
         *self.expects_continue && self.waits.upload == Some(Side::Client)
     }
 
-    /// Has the client send its data, as the member does not say so. From then on it is the client's turn.
-    fn give_word(&mut self) -> Result<(), Failure> {
+    /// Sends `100 Continue` on the member's behalf. The client's timeout applies from then on.
+    fn send_continue(&mut self) -> Result<(), Failure> {
         *self.expects_continue = false;
-        self.client.write(&mut [IoSlice::new(CONTINUE)]).map_err(Failure::of_client)
+        self.client.write(&mut [IoSlice::new(CONTINUE)]).map_err(Failure::from_client_error)
     }
 
-    /// Who has to do something until when, if nothing has moved since `moved_at`.
-    fn patience(&self, moved_at: Instant) -> (Side, Instant) {
+    /// Returns the side that times out first without further progress, and its deadline.
+    fn next_deadline(&self, last_progress_at: Instant) -> (Side, Instant) {
         let listener = &self.route.listener;
-        let client_until = moved_at + listener.client_data_timeout;
-        let at_last = self.waits.pace.until(listener.client_data_timeout);
-        let client = (Side::Client, at_last.map_or(client_until, |at_last| at_last.min(client_until)));
-        let silence = if self.download.has_begun { listener.member_data_timeout } else { self.silence };
-        let member = (Side::Member, moved_at + silence);
-        // A member need not answer before it was asked.
-        let waits_for_data = self.waits.upload == Some(Side::Client);
-        let waits_for_client = waits_for_data || self.waits.download == Some(Side::Client);
+        let client_deadline = last_progress_at + listener.client_data_timeout;
+        let rate_deadline = self.waits.minimum_rate.deadline(listener.client_data_timeout);
+        let client = (
+            Side::Client,
+            rate_deadline.map_or(client_deadline, |rate_deadline| rate_deadline.min(client_deadline)),
+        );
+        let member_timeout =
+            if self.download.has_started { listener.member_data_timeout } else { self.response_timeout };
+        let member = (Side::Member, last_progress_at + member_timeout);
+        // The member need not respond before it has the whole request.
+        let waits_for_body = self.waits.upload == Some(Side::Client);
+        let waits_for_client = waits_for_body || self.waits.download == Some(Side::Client);
         let waits_for_member = self.waits.upload == Some(Side::Member)
-            || (self.waits.download == Some(Side::Member) && !waits_for_data);
+            || (self.waits.download == Some(Side::Member) && !waits_for_body);
         match (waits_for_client, waits_for_member) {
             (true, true) if member.1 < client.1 => member,
             (true, _) => client,

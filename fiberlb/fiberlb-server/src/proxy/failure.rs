@@ -2,35 +2,35 @@
 
 use std::io;
 
-use fiberlb_http::{Fault, Refusal, Reply};
+use fiberlb_http::{Fault, HeadError, Reply};
 
-/// What went wrong with a request, and whose fault it is.
+/// The reason why a request or connection failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     #[error("invalid request")]
-    Refused(#[source] Refusal),
+    InvalidRequest(#[source] HeadError),
     #[error("the client timed out")]
-    ClientSlow,
+    ClientTimeout,
     #[error("the client disconnected")]
     ClientGone(#[source] io::Error),
     #[error("no member is available")]
     NoMember,
     #[error("could not connect to the member")]
-    NoConnection(#[source] io::Error),
+    ConnectFailed(#[source] io::Error),
     #[error("timed out connecting to the member")]
-    ConnectionSlow,
+    ConnectTimeout,
     #[error("the member timed out")]
-    MemberSlow,
+    MemberTimeout,
     #[error("the member closed the connection")]
     MemberGone(#[source] io::Error),
     #[error("invalid response")]
-    AnswerRefused(#[source] Fault),
+    InvalidResponse(#[source] Fault),
     #[error("this node is out of file descriptors or memory")]
-    NoRoom(#[source] io::Error),
+    ResourceExhausted(#[source] io::Error),
     #[error("TLS handshake with the client failed")]
     Handshake(#[source] io::Error),
     #[error("invalid PROXY protocol header")]
-    Introduction(#[source] io::Error),
+    ProxyHeader(#[source] io::Error),
     #[error("the project has reached its connection budget")]
     ProjectBudget,
     #[error("the listener has reached its connection limit")]
@@ -38,7 +38,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// What each is called in metrics, by [`index`](Self::index).
+    /// The metric label of each variant, in the order of [`index`](Self::index).
     pub(crate) const NAMES: [&str; 14] = [
         "request_refused",
         "client_timeout",
@@ -58,41 +58,41 @@ impl Failure {
 
     pub(crate) fn index(&self) -> usize {
         match self {
-            Self::Refused(_) => 0,
-            Self::ClientSlow => 1,
+            Self::InvalidRequest(_) => 0,
+            Self::ClientTimeout => 1,
             Self::ClientGone(_) => 2,
             Self::NoMember => 3,
-            Self::NoConnection(_) => 4,
-            Self::ConnectionSlow => 5,
-            Self::MemberSlow => 6,
+            Self::ConnectFailed(_) => 4,
+            Self::ConnectTimeout => 5,
+            Self::MemberTimeout => 6,
             Self::MemberGone(_) => 7,
-            Self::AnswerRefused(_) => 8,
-            Self::NoRoom(_) => 9,
+            Self::InvalidResponse(_) => 8,
+            Self::ResourceExhausted(_) => 9,
             Self::Handshake(_) => 10,
-            Self::Introduction(_) => 11,
+            Self::ProxyHeader(_) => 11,
             Self::ProjectBudget => 12,
             Self::ConnectionLimit => 13,
         }
     }
 
-    /// A request whose data is malformed.
-    pub(crate) fn of_request(fault: Fault) -> Self {
-        Self::Refused(Refusal { fault, reply: Reply::BadRequest })
+    /// A malformed request, which gets a 400 response.
+    pub(crate) fn bad_request(fault: Fault) -> Self {
+        Self::InvalidRequest(HeadError { fault, reply: Reply::BadRequest })
     }
 
-    /// A connection to a member that could not be made, which need not be the member's fault.
-    pub(crate) fn of_connecting(error: io::Error) -> Self {
+    /// Classifies an error from connecting to a member, which is not always the member's fault.
+    pub(crate) fn from_connect_error(error: io::Error) -> Self {
         match error.kind() {
-            // Nobody was asked: HTTP/2 has no form for the request.
-            io::ErrorKind::InvalidInput if error.raw_os_error().is_none() => Self::of_request(Fault::Target),
-            _ if is_lack(&error) => Self::NoRoom(error),
-            _ => Self::NoConnection(error),
+            // Nothing was sent: the request cannot be represented in HTTP/2.
+            io::ErrorKind::InvalidInput if error.raw_os_error().is_none() => Self::bad_request(Fault::Target),
+            _ if is_resource_exhaustion(&error) => Self::ResourceExhausted(error),
+            _ => Self::ConnectFailed(error),
         }
     }
 
-    /// A client from which nothing can be read or to which nothing can be written.
-    pub(crate) fn of_client(error: io::Error) -> Self {
-        if is_lack(&error) { Self::NoRoom(error) } else { Self::ClientGone(error) }
+    /// Classifies an I/O error on a client connection.
+    pub(crate) fn from_client_error(error: io::Error) -> Self {
+        if is_resource_exhaustion(&error) { Self::ResourceExhausted(error) } else { Self::ClientGone(error) }
     }
 
     /// A connection that is closed because its member failed its health checks.
@@ -100,51 +100,53 @@ impl Failure {
         Self::MemberGone(io::Error::other("marked down"))
     }
 
-    /// The same for a member.
-    pub(crate) fn of_member(error: io::Error) -> Self {
-        if is_lack(&error) { Self::NoRoom(error) } else { Self::MemberGone(error) }
+    /// Classifies an I/O error on a member connection.
+    pub(crate) fn from_member_error(error: io::Error) -> Self {
+        if is_resource_exhaustion(&error) { Self::ResourceExhausted(error) } else { Self::MemberGone(error) }
     }
 
-    /// Whether the member counts as one that fails, and another one may do better.
-    pub(crate) fn is_members(&self) -> bool {
+    /// Whether the failure counts against the member, so that another one may succeed.
+    pub(crate) fn is_member_fault(&self) -> bool {
         matches!(
             self,
-            Self::NoConnection(_)
-                | Self::ConnectionSlow
-                | Self::MemberSlow
+            Self::ConnectFailed(_)
+                | Self::ConnectTimeout
+                | Self::MemberTimeout
                 | Self::MemberGone(_)
-                | Self::AnswerRefused(_)
+                | Self::InvalidResponse(_)
         )
     }
 
-    /// Whether the member has said that it has done nothing for the request, so that even one that must not be repeated can go again.
-    pub(crate) fn is_undone(&self) -> bool {
+    /// Whether the member reported that it did not process the request, so that even a non-idempotent one can
+    /// be retried.
+    pub(crate) fn is_unprocessed(&self) -> bool {
         matches!(self, Self::MemberGone(error) if error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
-    /// What the client gets, if it is still there.
+    /// The error response for the client, or `None` if it cannot receive one.
     pub(crate) fn reply(&self) -> Option<Reply> {
         Some(match self {
-            Self::Refused(refusal) => refusal.reply,
-            Self::ClientSlow => Reply::RequestTimeout,
-            Self::ClientGone(_) | Self::Handshake(_) | Self::Introduction(_) => return None,
-            Self::NoMember | Self::NoRoom(_) | Self::ProjectBudget | Self::ConnectionLimit => {
+            Self::InvalidRequest(error) => error.reply,
+            Self::ClientTimeout => Reply::RequestTimeout,
+            Self::ClientGone(_) | Self::Handshake(_) | Self::ProxyHeader(_) => return None,
+            Self::NoMember | Self::ResourceExhausted(_) | Self::ProjectBudget | Self::ConnectionLimit => {
                 Reply::Unavailable
             }
-            Self::NoConnection(_) | Self::MemberGone(_) | Self::AnswerRefused(_) => Reply::BadGateway,
-            Self::ConnectionSlow | Self::MemberSlow => Reply::GatewayTimeout,
+            Self::ConnectFailed(_) | Self::MemberGone(_) | Self::InvalidResponse(_) => Reply::BadGateway,
+            Self::ConnectTimeout | Self::MemberTimeout => Reply::GatewayTimeout,
         })
     }
 }
 
-/// Whether an operation failed because this machine has run out of something.
+/// Whether an operation failed because this node ran out of file descriptors or memory.
 ///
-/// `EADDRNOTAVAIL` is none of that: there is no way to this one address, or no port is left for it, and another member may do better.
-pub(crate) fn is_lack(error: &io::Error) -> bool {
+/// `EADDRNOTAVAIL` is excluded: it means that one address is unreachable or has no source ports left, so
+/// another member may succeed.
+pub(crate) fn is_resource_exhaustion(error: &io::Error) -> bool {
     use nix::libc::{EMFILE, ENFILE, ENOBUFS, ENOMEM};
-    let lacks = [EMFILE, ENFILE, ENOBUFS, ENOMEM];
+    let exhaustion_codes = [EMFILE, ENFILE, ENOBUFS, ENOMEM];
     error.kind() == io::ErrorKind::OutOfMemory
-        || error.raw_os_error().is_some_and(|code| lacks.contains(&code))
+        || error.raw_os_error().is_some_and(|code| exhaustion_codes.contains(&code))
 }
 
 #[cfg(test)]
@@ -154,12 +156,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_member_is_tried_where_it_may_do_better() {
+    fn connect_errors_blame_member_unless_resources_are_exhausted() {
         for (code, expected) in
             [(ECONNREFUSED, true), (ENETUNREACH, true), (EADDRNOTAVAIL, true), (EMFILE, false)]
         {
-            let failure = Failure::of_connecting(io::Error::from_raw_os_error(code));
-            assert_eq!(failure.is_members(), expected, "{failure:?}");
+            let failure = Failure::from_connect_error(io::Error::from_raw_os_error(code));
+            assert_eq!(failure.is_member_fault(), expected, "{failure:?}");
         }
     }
 }

@@ -1,8 +1,9 @@
 //! A listener's frontend on one worker, with its routes.
 //!
-//! The rules change while connections stay: each request goes by those that hold when it begins. When a door closes, who is inside ends what
-//! is under way. Idle connections have a moment to send one more request, whose answer tells them to go. If they ended at once, some clients
-//! would lose a request that they are just sending.
+//! The configuration can change while connections stay open: each request uses the route that is current when
+//! it starts. When a frontend closes, in-flight requests complete. Idle connections get a grace period for
+//! one more request, whose response closes the connection. Closing them immediately would lose requests that
+//! are already in transit.
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,29 +16,29 @@ use std::{
     time::Duration,
 };
 
-use fiberlb_balance::{Member, SelectionState, Work};
+use fiberlb_balance::{LoadGuard, Member, SelectionState};
 use fiberlb_http::ResponseHead;
 use tokio::{sync::Notify, time::Instant};
 use uuid::Uuid;
 
-use super::{connection_limit::ConnectionLimit, counters::Counters, retries::Retries};
+use super::{connection_limit::ConnectionLimit, counters::Counters, retries::RetryBudget};
 use crate::{
     access_log::LogBuffer,
     persistence::{Persistence, Session},
     plan::{HostRouter, Listener, Target},
 };
 
-/// What becomes of requests.
+/// A listener's configuration, with the worker's state for routing requests to one pool.
 #[derive(Debug)]
 pub(crate) struct Route {
     pub(crate) listener: Arc<Listener>,
-    /// Whose turn it is in the listener's pool, if it has one.
-    pub(crate) turn: Option<Rc<RefCell<SelectionState>>>,
-    /// For requests that policies give to other pools, by these.
-    pub(crate) others: BTreeMap<Uuid, Rc<Route>>,
-    pub(crate) room: Arc<ConnectionLimit>,
+    /// The member selection state of the listener's pool, if it has one.
+    pub(crate) selection: Option<Rc<RefCell<SelectionState>>>,
+    /// The routes to the pools that L7 policies forward to, by pool ID.
+    pub(crate) policy_routes: BTreeMap<Uuid, Rc<Route>>,
+    pub(crate) connection_limit: Arc<ConnectionLimit>,
     /// Shared by the project's listeners.
-    pub(crate) retries: Rc<Retries>,
+    pub(crate) retries: Rc<RetryBudget>,
     pub(crate) counters: Arc<Counters>,
     /// `None`: the access log is off.
     pub(crate) log: Option<Rc<LogBuffer>>,
@@ -45,55 +46,57 @@ pub(crate) struct Route {
 
 #[derive(Debug)]
 pub(crate) struct Frontend {
-    /// What clients connect to.
+    /// The port that clients connect to.
     pub(crate) port: u16,
     route: RefCell<Rc<Route>>,
     /// `None`: the listener gets all requests of its port.
     pub(super) router: RefCell<Option<Arc<HostRouter>>>,
-    /// Since when it is closed, and how long idle connections may stay; `None`: it is open.
+    /// When the frontend was closed, and the grace period for idle connections. `None` while it is open.
     closed: Cell<Option<(Instant, Duration)>>,
-    /// To be woken when the door closes, or members fail.
-    inside: RefCell<HashMap<u64, Waker>>,
-    /// Members that were down at the last look.
-    down: RefCell<BTreeSet<u128>>,
-    entered: Cell<u64>,
-    left: Notify,
+    /// The tasks of the open connections, woken when the frontend closes or a member is marked down.
+    connections: RefCell<HashMap<u64, Waker>>,
+    /// The members that were down at the last check.
+    down_members: RefCell<BTreeSet<u128>>,
+    next_connection_id: Cell<u64>,
+    connection_closed: Notify,
 }
 
-/// Keeps a door's worker waiting for whoever has this.
+/// Registers a connection with its frontend, so that draining waits for it.
 #[derive(Debug)]
 pub(crate) struct ConnectionGuard {
-    door: Rc<Frontend>,
-    number: u64,
+    frontend: Rc<Frontend>,
+    id: u64,
 }
 
 impl Route {
-    /// The member that gets a client's request next: the one that knows the client, if it can; none of those that were `tried`.
-    pub(crate) fn choose(
+    /// Selects a member that is not in `tried`, preferring the one that holds the client's session.
+    pub(crate) fn select_member(
         &self,
         client: SocketAddr,
         session: Session,
         tried: &[u128],
-    ) -> Option<Work<Target>> {
-        let (pool, turn) = (self.listener.pool.as_ref()?, self.turn.as_ref()?);
-        let mut turn = turn.borrow_mut();
-        let known = session.member.and_then(|member| pool.members.known(member, tried));
-        let member = known.or_else(|| pool.members.choose(&mut turn, client, tried))?;
+    ) -> Option<LoadGuard<Target>> {
+        let pool = self.listener.pool.as_ref()?;
+        let selection = self.selection.as_ref()?;
+        let mut selection = selection.borrow_mut();
+        let sticky = session.member.and_then(|member| pool.members.sticky_member(member, tried));
+        let member = sticky.or_else(|| pool.members.choose(&mut selection, client, tried))?;
         if let Some(persistence) = &pool.persistence {
             persistence.remember(client.ip(), member.id);
         }
         Some(member.begin())
     }
 
-    /// Whether a connection that begins now ends when this member is marked down. One that was made while failing open does not.
+    /// Whether a connection opened now is closed when `member` is marked down. False if the member is already
+    /// down and the pool is failing open.
     pub(super) fn closes_on_down(&self, member: &Member<Target>) -> bool {
         self.listener.pool.as_ref().is_some_and(|pool| pool.closes_on_down()) && !member.is_down()
     }
 
-    /// Members that are down, of all pools that answer.
-    fn down(&self) -> BTreeSet<u128> {
-        let others = self.others.values().filter_map(|other| other.listener.pool.as_ref());
-        let members = self.listener.pool.iter().chain(others).flat_map(|pool| pool.members.members());
+    /// The IDs of the members that are down in the default and policy pools.
+    fn down_members(&self) -> BTreeSet<u128> {
+        let policy_pools = self.policy_routes.values().filter_map(|route| route.listener.pool.as_ref());
+        let members = self.listener.pool.iter().chain(policy_pools).flat_map(|pool| pool.members.members());
         members.filter(|(member, _)| member.is_down()).map(|(member, _)| member.id).collect()
     }
 
@@ -101,7 +104,7 @@ impl Route {
         self.listener.pool.as_ref()?.persistence.as_ref()
     }
 
-    /// What is known of a client's session, by its address or the `headers` of its request.
+    /// Looks up a client's session by its address or request headers.
     pub(crate) fn session<'a>(
         &self,
         client: SocketAddr,
@@ -110,15 +113,20 @@ impl Route {
         self.persistence().map(|persistence| persistence.session(client, headers)).unwrap_or_default()
     }
 
-    /// What we add to the head of a member's answer.
-    pub(crate) fn headers(&self, session: Session, member: u128, answer: &ResponseHead<'_>) -> String {
+    /// The session persistence and HSTS headers to add to a response.
+    pub(crate) fn response_headers(
+        &self,
+        session: Session,
+        member: u128,
+        response: &ResponseHead<'_>,
+    ) -> String {
         let is_secure = self.listener.tls.is_some();
         let headers =
-            |persistence: &Persistence| persistence.headers(session, member, is_secure, answer.headers());
+            |persistence: &Persistence| persistence.headers(session, member, is_secure, response.headers());
         self.persistence().map(headers).unwrap_or_default() + self.hsts()
     }
 
-    /// What browsers are told of HTTPS, in place of what the member says; nothing, if that is the member's to say.
+    /// The HSTS header line that replaces the member's. Empty if the member's header is passed through.
     pub(crate) fn hsts(&self) -> &str {
         self.listener.tls.as_ref().map(|tls| tls.hsts.as_str()).unwrap_or_default()
     }
@@ -131,28 +139,28 @@ impl Frontend {
             route: RefCell::new(route),
             router: RefCell::default(),
             closed: Cell::default(),
-            inside: RefCell::default(),
-            down: RefCell::default(),
-            entered: Cell::default(),
-            left: Notify::new(),
+            connections: RefCell::default(),
+            down_members: RefCell::default(),
+            next_connection_id: Cell::default(),
+            connection_closed: Notify::new(),
         })
     }
 
-    /// By what requests go that begin now.
+    /// The route for new requests.
     pub(crate) fn route(&self) -> Rc<Route> {
         Rc::clone(&self.route.borrow())
     }
 
-    /// Has requests go another way from now on.
-    pub(crate) fn change(&self, route: Rc<Route>) {
-        let before = self.route.replace(route);
-        before.room.look();
+    /// Replaces the route for new requests.
+    pub(crate) fn set_route(&self, route: Rc<Route>) {
+        let previous = self.route.replace(route);
+        previous.connection_limit.wake_waiters();
     }
 
     pub(crate) fn set_router(&self, router: Option<Arc<HostRouter>>) {
         self.router.replace(router);
         // The accept loop may be waiting at the listener's limit.
-        self.route().room.look();
+        self.route().connection_limit.wake_waiters();
     }
 
     /// Whether the port's connections must be inspected to find their listener.
@@ -172,76 +180,77 @@ impl Frontend {
         router.select(host) == Some(listener.id)
     }
 
-    /// Lets nobody in any more. Who is idle may stay for so long.
+    /// Starts draining. Idle connections are closed after `idle_time`.
     pub(crate) fn close(&self, idle_time: Duration) {
         self.closed.set(Some((Instant::now(), idle_time)));
         self.wake_all();
-        self.route().room.look();
+        self.route().connection_limit.wake_waiters();
     }
 
-    /// Has everybody inside look whether the member that they wait for has just been found down. To be called when other members are down than
-    /// before, once in a second at most, as it looks at all of them.
-    pub(crate) fn look_at_members(&self) {
-        let down = self.route().down();
-        let has_news = !down.is_subset(&self.down.borrow());
-        *self.down.borrow_mut() = down;
-        if has_news {
+    /// Wakes all connections if a member has newly been marked down. This scans all members, so call it only
+    /// after a health change and at most once per second.
+    pub(crate) fn check_down_members(&self) {
+        let down = self.route().down_members();
+        let has_new_failures = !down.is_subset(&self.down_members.borrow());
+        *self.down_members.borrow_mut() = down;
+        if has_new_failures {
             self.wake_all();
         }
     }
 
     fn wake_all(&self) {
-        self.inside.borrow().values().for_each(Waker::wake_by_ref);
+        self.connections.borrow().values().for_each(Waker::wake_by_ref);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.get().is_some()
     }
 
-    /// Until when a connection may stay that is idle since then, if the door has closed. Its last answer may have begun before that, and
-    /// then the client does not know that it has to go.
-    pub(crate) fn idle_until(&self, since: Instant) -> Option<Instant> {
+    /// The deadline of a connection that has been idle since `since`, or `None` if the frontend is open. Each
+    /// idle period gets the full grace period, because a response that started before the close did not
+    /// announce it.
+    pub(crate) fn drain_deadline(&self, since: Instant) -> Option<Instant> {
         self.closed.get().map(|(closed_at, idle_time)| since.max(closed_at) + idle_time)
     }
 
-    /// How many connections there may be; 0: any number. A door that closes lets in who waits already.
-    pub(crate) fn places(&self) -> u32 {
+    /// The connection limit; 0 is unlimited. A closed frontend has none, so that its backlog is served.
+    pub(crate) fn connections_max(&self) -> u32 {
         if self.is_closed() { 0 } else { self.route.borrow().listener.connections_max }
     }
 
-    pub(crate) fn enter(self: &Rc<Self>) -> ConnectionGuard {
-        let number = self.entered.get();
-        self.entered.set(number + 1);
-        self.inside.borrow_mut().insert(number, Waker::noop().clone());
-        ConnectionGuard { door: Rc::clone(self), number }
+    pub(crate) fn register_connection(self: &Rc<Self>) -> ConnectionGuard {
+        let id = self.next_connection_id.get();
+        self.next_connection_id.set(id + 1);
+        self.connections.borrow_mut().insert(id, Waker::noop().clone());
+        ConnectionGuard { frontend: Rc::clone(self), id }
     }
 
-    /// Waits until nobody is inside.
-    pub(crate) async fn emptied(&self) {
+    /// Waits until all connections have closed.
+    pub(crate) async fn drained(&self) {
         while !self.is_empty() {
-            self.left.notified().await;
+            self.connection_closed.notified().await;
         }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.inside.borrow().is_empty()
+        self.connections.borrow().is_empty()
     }
 }
 
 impl ConnectionGuard {
-    pub(crate) fn door(&self) -> &Frontend {
-        &self.door
+    pub(crate) fn frontend(&self) -> &Frontend {
+        &self.frontend
     }
 
-    /// One more that is inside, such as a request beside its connection.
-    pub(crate) fn beside(&self) -> Self {
-        self.door.enter()
+    /// Creates another guard of the same frontend, for example for an HTTP/2 stream.
+    pub(crate) fn new_sibling(&self) -> Self {
+        self.frontend.register_connection()
     }
 
-    /// Has the task that calls this woken when the door closes, or members fail.
-    pub(crate) async fn attend(&self) {
+    /// Registers the current task to be woken when the frontend closes or a member is marked down.
+    pub(crate) async fn register_waker(&self) {
         poll_fn(|cx| {
-            self.door.inside.borrow_mut().insert(self.number, cx.waker().clone());
+            self.frontend.connections.borrow_mut().insert(self.id, cx.waker().clone());
             Poll::Ready(())
         })
         .await;
@@ -250,7 +259,7 @@ impl ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.door.inside.borrow_mut().remove(&self.number);
-        self.door.left.notify_one();
+        self.frontend.connections.borrow_mut().remove(&self.id);
+        self.frontend.connection_closed.notify_one();
     }
 }

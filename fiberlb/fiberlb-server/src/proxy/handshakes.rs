@@ -1,7 +1,7 @@
 //! Timeouts and limits for a worker's TLS handshakes.
 //!
-//! Whoever connects and says nothing costs memory. Clients are done after some round trips, so if there are too many, those that have begun
-//! first are not clients, and go.
+//! A stalled handshake holds memory. Legitimate clients finish in a few round trips, so at the limit the
+//! oldest handshake is evicted.
 
 use std::{
     cell::{Cell, RefCell},
@@ -17,43 +17,43 @@ use tokio::{sync::Notify, time::timeout};
 
 use super::{buffer::BufferPool, transport::Transport};
 
-/// From the connection to the end of the handshake.
-pub(super) const GREETING_TIME: Duration = Duration::from_secs(10);
-/// Each has some 20 KiB.
-const GREETINGS_MAX: usize = 2_048;
+/// The time allowed for a whole handshake.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Each pending handshake uses about 20 KiB.
+const HANDSHAKES_MAX: usize = 2_048;
 
 #[derive(Debug, Default)]
 pub(super) struct Handshakes {
-    /// In the order in which they began.
-    under_way: RefCell<BTreeMap<u64, Rc<Notify>>>,
-    begun: Cell<u64>,
+    /// Oldest first.
+    pending: RefCell<BTreeMap<u64, Rc<Notify>>>,
+    next_id: Cell<u64>,
 }
 
-/// A handshake. It counts until this is dropped.
+/// Counts a handshake as pending until dropped.
 #[derive(Debug)]
 struct HandshakeGuard<'a> {
-    all: &'a Handshakes,
-    number: u64,
-    /// Tells that it has to go.
-    given_up: Rc<Notify>,
+    handshakes: &'a Handshakes,
+    id: u64,
+    /// Notified when the handshake is evicted.
+    evicted: Rc<Notify>,
 }
 
 impl Handshakes {
-    /// Has a connection speak TLS.
-    pub(super) async fn secure(
+    /// Performs the server side of a TLS handshake.
+    pub(super) async fn accept(
         &self,
-        line: Transport,
+        transport: Transport,
         config: &Arc<ServerConfig>,
         buffers: &Rc<BufferPool>,
     ) -> io::Result<Transport> {
-        let greeting = self.begin();
-        let mut line = line.secured(config, buffers)?;
-        let made = timeout(GREETING_TIME, line.handshake());
+        let guard = self.begin();
+        let mut transport = transport.into_tls(config, buffers)?;
+        let handshake = timeout(HANDSHAKE_TIMEOUT, transport.handshake());
         tokio::select! {
-            made = made => made.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))??,
-            () = greeting.given_up.notified() => return Err(io::ErrorKind::TimedOut.into()),
+            result = handshake => result.map_err(|_elapsed| io::Error::from(io::ErrorKind::TimedOut))??,
+            () = guard.evicted.notified() => return Err(io::ErrorKind::TimedOut.into()),
         }
-        Ok(line)
+        Ok(transport)
     }
 
     /// Counts the inspection of a new connection as a handshake. Returns `None` if newer ones displace it.
@@ -62,27 +62,28 @@ impl Handshakes {
         tokio::select! {
             biased;
             output = inspection => Some(output),
-            () = guard.given_up.notified() => None,
+            () = guard.evicted.notified() => None,
         }
     }
 
     fn begin(&self) -> HandshakeGuard<'_> {
-        let (number, given_up) = (self.begun.get(), Rc::new(Notify::new()));
-        self.begun.set(number + 1);
-        let mut under_way = self.under_way.borrow_mut();
-        under_way.insert(number, Rc::clone(&given_up));
-        if under_way.len() > GREETINGS_MAX
-            && let Some((_, oldest)) = under_way.pop_first()
+        let id = self.next_id.get();
+        let evicted = Rc::new(Notify::new());
+        self.next_id.set(id + 1);
+        let mut pending = self.pending.borrow_mut();
+        pending.insert(id, Rc::clone(&evicted));
+        if pending.len() > HANDSHAKES_MAX
+            && let Some((_, oldest)) = pending.pop_first()
         {
             oldest.notify_one();
         }
-        HandshakeGuard { all: self, number, given_up }
+        HandshakeGuard { handshakes: self, id, evicted }
     }
 }
 
 impl Drop for HandshakeGuard<'_> {
     fn drop(&mut self) {
-        self.all.under_way.borrow_mut().remove(&self.number);
+        self.handshakes.pending.borrow_mut().remove(&self.id);
     }
 }
 
@@ -93,13 +94,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oldest_goes_when_there_are_too_many() {
+    fn oldest_handshake_is_evicted_at_limit() {
         let handshakes = Handshakes::default();
-        let all: Vec<_> = (0..=GREETINGS_MAX).map(|_| handshakes.begin()).collect();
-        let is_given_up =
-            |greeting: &HandshakeGuard<'_>| greeting.given_up.notified().now_or_never().is_some();
-        assert!(is_given_up(&all[0]) && !all[1..].iter().any(is_given_up));
-        drop(all);
-        assert!(handshakes.under_way.borrow().is_empty());
+        let guards: Vec<_> = (0..=HANDSHAKES_MAX).map(|_| handshakes.begin()).collect();
+        let is_evicted = |guard: &HandshakeGuard<'_>| guard.evicted.notified().now_or_never().is_some();
+        assert!(is_evicted(&guards[0]) && !guards[1..].iter().any(is_evicted));
+        drop(guards);
+        assert!(handshakes.pending.borrow().is_empty());
     }
 }

@@ -1,55 +1,57 @@
 //! The minimum data rate of a request body.
 //!
-//! Who sends a byte now and then is never silent for long, and could hold a member's connection for ever. So a member waits for a client only
-//! for so long over all: for some silences, and for what comes at the least rate that counts as sending. Apache has the same (`MinRate`), and so has
-//! Kestrel; both expect more.
+//! A client that trickles bytes never hits the inactivity timeout, and could hold a member connection
+//! indefinitely. The total time spent waiting for a body is therefore limited to a few inactivity timeouts,
+//! plus the time that the received data takes at the minimum rate. Apache (`MinRate`) and Kestrel do the
+//! same, with higher rates.
 //!
-//! Time in which the member does not take what has come is not the client's. What is a stream has no such bound: the data has no length, as
-//! with gRPC, or the answer has begun. Nobody can tell a client that has little to say from one that wants to be in the way; how many connections
-//! each may have is for the listener to say. Answers may be taken as slowly as clients like, because players take nothing while they are paused.
+//! Time blocked on the member is not charged to the client. Streaming requests are exempt: those with a body
+//! of unknown length, as in gRPC, and those whose response has started. A quiet stream cannot be
+//! distinguished from an attack, so only the listener's per-client connection limit applies. Responses have
+//! no minimum rate, because media players stop reading while paused.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A phone with the worst connection sends some hundred bytes in a second.
+/// Even a very poor mobile connection sends a few hundred bytes per second.
 const BYTES_PER_S_MIN: u64 = 100;
-/// Silences that each request may have, as long as the listener allows for one.
-const SILENCES: u32 = 4;
+/// The initial allowance of each request, in multiples of the listener's inactivity timeout.
+const GRACE_TIMEOUTS: u32 = 4;
 
-/// How long a member has waited for a client, and for how much.
+/// Tracks the time spent waiting for a request body, and the bytes received.
 #[derive(Debug, Default)]
 pub(super) struct MinimumRate {
-    /// Since when it does so at the moment.
-    since: Option<Instant>,
-    /// How long it did so before.
+    /// The start of the current wait, if any.
+    waiting_since: Option<Instant>,
+    /// The total duration of earlier waits.
     waited: Duration,
     received_bytes: u64,
 }
 
 impl MinimumRate {
-    /// Something has come from the client.
-    pub(super) fn receive(&mut self, bytes: u64) {
+    pub(super) fn record_received(&mut self, bytes: u64) {
         self.received_bytes += bytes;
     }
 
-    /// From now on, the member waits for the client, or does not.
-    pub(super) fn wait(&mut self, now: Instant, is_client_awaited: bool) {
-        if let Some(since) = self.since.take() {
+    /// Starts or stops charging time to the client.
+    pub(super) fn set_waiting(&mut self, now: Instant, is_client_awaited: bool) {
+        if let Some(since) = self.waiting_since.take() {
             self.waited += now.saturating_duration_since(since);
         }
-        self.since = is_client_awaited.then_some(now);
+        self.waiting_since = is_client_awaited.then_some(now);
     }
 
     pub(super) fn is_client_awaited(&self) -> bool {
-        self.since.is_some()
+        self.waiting_since.is_some()
     }
 
-    /// When the client has taken too long over all. One silence may be as long as `silence`.
-    pub(super) fn until(&self, silence: Duration) -> Option<Instant> {
-        let since = self.since?;
-        let allowed = silence * SILENCES + Duration::from_secs(self.received_bytes / BYTES_PER_S_MIN);
-        since.checked_add(allowed.saturating_sub(self.waited))
+    /// When the client's allowance runs out. `None` unless the proxy is waiting for the client.
+    pub(super) fn deadline(&self, idle_timeout: Duration) -> Option<Instant> {
+        let since = self.waiting_since?;
+        let allowance =
+            idle_timeout * GRACE_TIMEOUTS + Duration::from_secs(self.received_bytes / BYTES_PER_S_MIN);
+        since.checked_add(allowance.saturating_sub(self.waited))
     }
 }
 
@@ -57,38 +59,41 @@ impl MinimumRate {
 mod tests {
     use super::*;
 
-    const SILENCE: Duration = Duration::from_secs(50);
+    const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 
-    /// After how many pieces, one in each `pause`, a client is given up; `None`: it may go on for a day.
-    fn given_up_after(bytes: u64, pause: Duration) -> Option<u32> {
-        let (mut pace, mut now) = (MinimumRate::default(), Instant::now());
+    /// Simulates a client that sends `bytes` after every `pause`. Returns the number of chunks before it
+    /// times out, or `None` if it lasts a day.
+    fn chunks_until_timeout(bytes: u64, pause: Duration) -> Option<u32> {
+        let mut rate = MinimumRate::default();
+        let mut now = Instant::now();
         let day = Duration::from_secs(86_400);
-        for pieces in 0..u32::try_from(day.as_secs() / pause.as_secs()).unwrap() {
-            pace.wait(now, true);
+        for chunks in 0..u32::try_from(day.as_secs() / pause.as_secs()).unwrap() {
+            rate.set_waiting(now, true);
             now += pause;
-            if pace.until(SILENCE).unwrap() < now {
-                return Some(pieces);
+            if rate.deadline(IDLE_TIMEOUT).unwrap() < now {
+                return Some(chunks);
             }
-            pace.receive(bytes);
+            rate.record_received(bytes);
         }
         None
     }
 
     #[test]
     fn client_may_be_slow_or_pause_but_not_trickle() {
-        assert_eq!(given_up_after(1, Duration::from_secs(49)), Some(4));
-        assert_eq!(given_up_after(200, Duration::from_secs(1)), None, "it has a bad connection");
-        assert_eq!(given_up_after(64 << 10, Duration::from_secs(45)), None, "it pauses after each part");
+        assert_eq!(chunks_until_timeout(1, Duration::from_secs(49)), Some(4));
+        assert_eq!(chunks_until_timeout(200, Duration::from_secs(1)), None, "slow connection");
+        assert_eq!(chunks_until_timeout(64 << 10, Duration::from_secs(45)), None, "pause after each chunk");
     }
 
     #[test]
-    fn time_of_the_member_is_not_the_clients() {
-        let (mut pace, begun) = (MinimumRate::default(), Instant::now());
-        pace.wait(begun, true);
-        pace.wait(begun + SILENCE, false);
-        assert!(!pace.is_client_awaited() && pace.until(SILENCE).is_none());
-        let later = begun + SILENCE * 100;
-        pace.wait(later, true);
-        assert_eq!(pace.until(SILENCE), Some(later + SILENCE * (SILENCES - 1)));
+    fn waiting_for_member_is_not_charged_to_client() {
+        let mut rate = MinimumRate::default();
+        let start = Instant::now();
+        rate.set_waiting(start, true);
+        rate.set_waiting(start + IDLE_TIMEOUT, false);
+        assert!(!rate.is_client_awaited() && rate.deadline(IDLE_TIMEOUT).is_none());
+        let later = start + IDLE_TIMEOUT * 100;
+        rate.set_waiting(later, true);
+        assert_eq!(rate.deadline(IDLE_TIMEOUT), Some(later + IDLE_TIMEOUT * (GRACE_TIMEOUTS - 1)));
     }
 }

@@ -1,7 +1,6 @@
-//! Another protocol than HTTP between a client and a member, such as WebSocket: all that comes from one side goes to the other.
+//! Relays bytes between a client and a member for protocols other than HTTP, such as WebSocket.
 //!
-//! Each direction ends by itself, as it would without us: when one side says that it sends no more, the other one hears just that, and may
-//! go on. An error on one side is an error on the other.
+//! A half-close is propagated, and the other direction stays open. An error on one side resets the other.
 
 use std::{
     future::poll_fn,
@@ -15,57 +14,58 @@ use tokio::time::Instant;
 use super::{frontend::Route, timer::Timer, transport::Transport};
 use crate::plan::Target;
 
-/// Passes everything until both sides have ended, or nothing has passed for too long.
+/// Relays data until both directions are closed or the idle timeout expires.
 pub(super) async fn run(
     client: &mut Transport,
     member: &mut Transport,
-    chosen: &Member<Target>,
+    pool_member: &Member<Target>,
     route: &Route,
-    alarm: &mut Timer,
+    timer: &mut Timer,
 ) {
-    let patience = route.listener.client_data_timeout.min(route.listener.member_data_timeout);
-    let (mut is_up_over, mut is_down_over) = (false, false);
-    let mut until = Instant::now() + patience;
-    let closes_on_down = route.closes_on_down(chosen);
-    let ended = poll_fn(|cx| {
-        if closes_on_down && chosen.is_down() {
+    let idle_timeout = route.listener.client_data_timeout.min(route.listener.member_data_timeout);
+    let mut is_upload_done = false;
+    let mut is_download_done = false;
+    let mut deadline = Instant::now() + idle_timeout;
+    let closes_on_down = route.closes_on_down(pool_member);
+    let relay = poll_fn(|cx| {
+        if closes_on_down && pool_member.is_down() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
         }
-        let up = poll_direction(client, member, &mut is_up_over, cx);
-        let down = poll_direction(member, client, &mut is_down_over, cx);
+        let upload = poll_direction(client, member, &mut is_upload_done, cx);
+        let download = poll_direction(member, client, &mut is_download_done, cx);
         let traffic = client.take_traffic();
-        route.counters.passed(traffic);
-        match (up, down) {
+        route.counters.record_traffic(traffic);
+        match (upload, download) {
             (Poll::Ready(Ok(())), Poll::Ready(Ok(()))) => return Poll::Ready(Ok(())),
             (Poll::Ready(Err(error)), _) | (_, Poll::Ready(Err(error))) => return Poll::Ready(Err(error)),
             _ => {}
         }
-        if traffic.is_any() {
-            until = Instant::now() + patience;
+        if traffic.is_nonzero() {
+            deadline = Instant::now() + idle_timeout;
         }
-        alarm.poll(until, cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        timer.poll(deadline, cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     });
-    if let Err(error) = ended.await {
+    if let Err(error) = relay.await {
         tracing::debug!(%error, "a connection of another protocol than HTTP is broken off");
-        client.break_off();
-        member.break_off();
+        client.abort();
+        member.abort();
     }
 }
 
-/// Passes on what comes from one side, and in the end that nothing more does.
+/// Copies one direction, and propagates its EOF.
 fn poll_direction(
     from: &mut Transport,
     to: &mut Transport,
-    is_over: &mut bool,
+    is_done: &mut bool,
     cx: &mut Context<'_>,
 ) -> Poll<io::Result<()>> {
-    while !*is_over {
-        if !from.input.is_empty() || !to.is_sent() {
+    while !*is_done {
+        if !from.input.is_empty() || !to.is_flushed() {
             let bytes = ready!(to.poll_write(from.input.bytes(), cx))?;
             from.input.consume(bytes);
         } else if ready!(from.poll_fill(cx))? == 0 {
-            ready!(to.poll_end(cx))?;
-            *is_over = true;
+            ready!(to.poll_shutdown(cx))?;
+            *is_done = true;
         }
     }
     Poll::Ready(Ok(()))

@@ -1,39 +1,40 @@
 //! The retry budget.
 //!
-//! When members fail, each request that is repeated is one more for those that are left. So only a share of all requests is: enough for a
-//! member that dies with its hands full, and too little to bring down the others.
+//! When members fail, every retry adds load to the remaining ones. Retries are therefore limited to a
+//! fraction of all requests: enough to cover a member that crashes with requests in flight, but too few to
+//! overload the others.
 
 use std::cell::Cell;
 
-/// Of so many requests one may be repeated.
-const REQUESTS_EACH: u32 = 5;
-/// What a worker may repeat at its start, and after a quiet time.
-const AT_FIRST: u32 = 100;
-/// What it saves up at most while all goes well.
-const SAVED_MAX: u32 = 1_000;
+/// The number of requests that earn one retry.
+const REQUESTS_PER_RETRY: u32 = 5;
+/// The number of retries in a new budget.
+const INITIAL_RETRIES: u32 = 100;
+/// The maximum number of retries that can accumulate.
+const RETRIES_MAX: u32 = 1_000;
 
-/// What one worker may repeat for a project, counted in requests that went before.
+/// One worker's retry budget for a project. The balance is counted in requests.
 #[derive(Debug)]
-pub(crate) struct Retries(Cell<u32>);
+pub(crate) struct RetryBudget(Cell<u32>);
 
-impl Default for Retries {
+impl Default for RetryBudget {
     fn default() -> Self {
-        Self(Cell::new(AT_FIRST * REQUESTS_EACH))
+        Self(Cell::new(INITIAL_RETRIES * REQUESTS_PER_RETRY))
     }
 }
 
-impl Retries {
-    /// A request has come.
-    pub(crate) fn earn(&self) {
-        self.0.set((self.0.get() + 1).min(SAVED_MAX * REQUESTS_EACH));
+impl RetryBudget {
+    /// Credits the budget for one request.
+    pub(crate) fn deposit(&self) {
+        self.0.set((self.0.get() + 1).min(RETRIES_MAX * REQUESTS_PER_RETRY));
     }
 
-    /// Whether one more request may be repeated, which then counts as done.
-    pub(crate) fn spend(&self) -> bool {
-        let saved = self.0.get();
-        let left = saved.checked_sub(REQUESTS_EACH);
-        self.0.set(left.unwrap_or(saved));
-        left.is_some()
+    /// Withdraws one retry. Returns false if the budget is exhausted.
+    pub(crate) fn try_withdraw(&self) -> bool {
+        let balance = self.0.get();
+        let remaining = balance.checked_sub(REQUESTS_PER_RETRY);
+        self.0.set(remaining.unwrap_or(balance));
+        remaining.is_some()
     }
 }
 
@@ -42,15 +43,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fifth_of_all_requests_may_be_repeated() {
-        let retries = Retries::default();
-        while retries.spend() {}
-        let repeated = (0..10_000).filter(|_| {
-            retries.earn();
-            retries.spend()
+    fn budget_allows_one_retry_per_five_requests() {
+        let retries = RetryBudget::default();
+        while retries.try_withdraw() {}
+        let retried = (0..10_000).filter(|_| {
+            retries.deposit();
+            retries.try_withdraw()
         });
-        assert_eq!(repeated.count(), 2_000);
-        (0..1_000_000).for_each(|_| retries.earn());
-        assert_eq!((0..10_000).filter(|_| retries.spend()).count(), 1_000);
+        assert_eq!(retried.count(), 2_000);
+        (0..1_000_000).for_each(|_| retries.deposit());
+        assert_eq!((0..10_000).filter(|_| retries.try_withdraw()).count(), 1_000);
     }
 }

@@ -1,12 +1,13 @@
-//! A connection with TLS over it: a client's, or one to a member.
+//! A TLS connection to a client or a member.
 //!
-//! To the rest of the proxy it behaves as TCP does: what was taken has gone, and a connection that is idle has no buffer but the few KiB that
-//! the TLS library keeps. The pieces of a head and the data behind it are encrypted as one, into as few records as they fit, and sent by one
-//! system call.
+//! To the rest of the proxy it behaves like a TCP socket: a completed write has reached the kernel, and an
+//! idle connection holds only rustls's few KiB of buffers. A head and the body data after it are encrypted
+//! together, into as few records as possible, and sent with one system call.
 //!
 //! # Invariants
-//! - Nobody waits for the socket while something is there: what is decrypted is read first, then what has arrived, and only then the socket.
-//! - Nobody waits for the other side before it has got all that was encrypted, or the socket takes no more.
+//! - A read never waits for the socket while data is buffered. Plaintext is read first, then buffered
+//!   ciphertext, then the socket.
+//! - Before waiting for the peer, pending ciphertext is flushed as far as the socket accepts it.
 
 use std::{
     cell::Cell,
@@ -26,31 +27,33 @@ use tokio::{
 
 use super::buffer::{Buffer, BufferPool};
 
-/// Data that is encrypted before some of it has gone: two records. A client that takes less in the time that it has counts as gone.
-const AHEAD_BYTES: usize = 32 << 10;
+/// The maximum data encrypted per write: two records. A client that reads less than this within its timeout
+/// is disconnected.
+const WRITE_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug)]
-pub(super) struct Secure {
+pub(super) struct TlsStream {
     socket: TcpStream,
     session: Connection,
-    /// What has arrived and was not decrypted yet.
-    sealed: Buffer,
-    /// Bytes of the data that [`poll_write`](Self::poll_write) was called with last that are encrypted, and on their way.
-    ahead: usize,
-    is_broken: Cell<bool>,
-    has_ended: bool,
+    /// Received data that has not been decrypted yet.
+    ciphertext: Buffer,
+    /// The number of bytes of the pending [`poll_write`](Self::poll_write) that are encrypted but not yet
+    /// flushed.
+    unflushed_bytes: usize,
+    is_aborted: Cell<bool>,
+    is_shut_down: bool,
 }
 
-/// Writes to a socket what it takes at once.
-struct AtOnce<'a>(&'a TcpStream);
+/// Adapts a socket's non-blocking writes to `io::Write`.
+struct NonBlockingWriter<'a>(&'a TcpStream);
 
-impl Write for AtOnce<'_> {
+impl Write for NonBlockingWriter<'_> {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
         self.0.try_write(data)
     }
 
-    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.0.try_write_vectored(pieces)
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.try_write_vectored(slices)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -58,50 +61,58 @@ impl Write for AtOnce<'_> {
     }
 }
 
-impl Secure {
-    /// A client's connection whose handshake has not begun.
+impl TlsStream {
+    /// Wraps a client connection, before the handshake.
     pub(super) fn new(
         socket: TcpStream,
         config: &Arc<ServerConfig>,
         buffers: &Rc<BufferPool>,
     ) -> io::Result<Self> {
         let session = ServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-        Ok(Self::over(socket, session.into(), buffers))
+        Ok(Self::with_session(socket, session.into(), buffers))
     }
 
-    /// The same to a member.
-    pub(super) fn to_member(socket: TcpStream, session: ClientConnection, buffers: &Rc<BufferPool>) -> Self {
-        Self::over(socket, session.into(), buffers)
+    /// Wraps a member connection, before the handshake.
+    pub(super) fn for_member(socket: TcpStream, session: ClientConnection, buffers: &Rc<BufferPool>) -> Self {
+        Self::with_session(socket, session.into(), buffers)
     }
 
-    fn over(socket: TcpStream, session: Connection, buffers: &Rc<BufferPool>) -> Self {
-        let sealed = Buffer::new(buffers);
-        Self { socket, session, sealed, ahead: 0, is_broken: Cell::default(), has_ended: false }
+    fn with_session(socket: TcpStream, session: Connection, buffers: &Rc<BufferPool>) -> Self {
+        let ciphertext = Buffer::new(buffers);
+        Self {
+            socket,
+            session,
+            ciphertext,
+            unflushed_bytes: 0,
+            is_aborted: Cell::default(),
+            is_shut_down: false,
+        }
     }
 
-    /// Ready when the other side has proved that it speaks TLS.
+    /// Drives the handshake to completion.
     pub(super) fn poll_handshake(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.session.is_handshaking() {
-            if !ready!(self.poll_more(cx))? {
+            if !ready!(self.poll_read_tls(cx))? {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
         }
-        // The tickets of TLS 1.3 go with the first answer. Clients of TLS 1.2 wait for the last words of the handshake.
+        // TLS 1.3 session tickets can be sent with the first response, but a TLS 1.2 client waits for the
+        // server's Finished message.
         if self.session.protocol_version() == Some(ProtocolVersion::TLSv1_2) {
             ready!(self.poll_flush(cx))?;
         }
         Poll::Ready(Ok(()))
     }
 
-    /// Waits for more from the other side, and takes it in; false if nothing comes any more, or nothing that counts.
-    fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        if self.sealed.is_empty() {
-            match self.sealed.poll_fill(&mut self.socket, cx) {
-                // At the end, the session has to see that nothing is there.
+    /// Reads and processes more TLS records. Returns false at EOF, or if the session accepts no more data.
+    fn poll_read_tls(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        if self.ciphertext.is_empty() {
+            match self.ciphertext.poll_fill(&mut self.socket, cx) {
+                // EOF must also be passed to the session, as an empty read.
                 Poll::Ready(Ok(_)) => {}
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending => {
-                    // The other side may wait for something as well.
+                    // The peer may be waiting for pending output.
                     if let Poll::Ready(Err(error)) = self.poll_flush(cx) {
                         return Poll::Ready(Err(error));
                     }
@@ -109,94 +120,96 @@ impl Secure {
                 }
             }
         }
-        let taken = self.session.read_tls(&mut self.sealed.bytes())?;
-        self.sealed.consume(taken);
-        // A long download needs no memory for what its client might say.
-        self.sealed.rest();
+        let consumed = self.session.read_tls(&mut self.ciphertext.bytes())?;
+        self.ciphertext.consume(consumed);
+        // Do not hold a read buffer during a long download.
+        self.ciphertext.release_if_empty();
         if let Err(error) = self.session.process_new_packets() {
-            // So the other side learns what is wrong, if it is still there.
-            drop(self.send());
+            // Try to send the TLS alert.
+            drop(self.try_flush());
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, error)));
         }
-        Poll::Ready(Ok(taken > 0))
+        Poll::Ready(Ok(consumed > 0))
     }
 
-    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
-            match self.session.reader().read(room.initialize_unfilled()) {
+            match self.session.reader().read(buf.initialize_unfilled()) {
                 Ok(bytes) => {
-                    room.advance(bytes);
+                    buf.advance(bytes);
                     return Poll::Ready(Ok(()));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
-            // At the end, the session says whether it was a proper one.
-            ready!(self.poll_more(cx))?;
+            // After EOF, the next read reports whether the peer sent `close_notify`.
+            ready!(self.poll_read_tls(cx))?;
         }
     }
 
-    /// Sends what is encrypted, as much as fits at once.
-    fn send(&mut self) -> io::Result<()> {
+    /// Writes pending ciphertext until the socket would block.
+    fn try_flush(&mut self) -> io::Result<()> {
         while self.session.wants_write() {
-            self.session.write_tls(&mut AtOnce(&self.socket))?;
+            self.session.write_tls(&mut NonBlockingWriter(&self.socket))?;
         }
         Ok(())
     }
 
-    pub(super) fn try_write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let taken = self.session.writer().write_vectored(pieces)?;
-        match self.send() {
-            // What is encrypted cannot be taken back.
+    pub(super) fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let consumed = self.session.writer().write_vectored(slices)?;
+        match self.try_flush() {
+            // Encrypted data counts as written even if the socket would block.
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
-            _ => Ok(taken),
+            _ => Ok(consumed),
         }
     }
 
-    /// Takes data once all of it that was encrypted has gone. Until then it has to be called with the same data again.
+    /// Encrypts some of `data`, and completes once it is flushed. After `Pending`, the caller must pass the
+    /// same data again.
     pub(super) fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        if self.ahead == 0 {
+        if self.unflushed_bytes == 0 {
             ready!(self.poll_flush(cx))?;
-            self.ahead = self.session.writer().write(&data[..data.len().min(AHEAD_BYTES)])?;
+            self.unflushed_bytes = self.session.writer().write(&data[..data.len().min(WRITE_BYTES_MAX)])?;
         }
         ready!(self.poll_flush(cx))?;
-        Poll::Ready(Ok(mem::take(&mut self.ahead).min(data.len())))
+        Poll::Ready(Ok(mem::take(&mut self.unflushed_bytes).min(data.len())))
     }
 
     pub(super) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            match self.send() {
+            match self.try_flush() {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     ready!(self.socket.poll_write_ready(cx))?;
                 }
-                sent => return Poll::Ready(sent),
+                result => return Poll::Ready(result),
             }
         }
     }
 
-    /// Says that nothing more comes.
+    /// Sends `close_notify` and shuts down the write side.
     pub(super) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !mem::replace(&mut self.has_ended, true) {
+        if !mem::replace(&mut self.is_shut_down, true) {
             self.session.send_close_notify();
         }
         ready!(self.poll_flush(cx))?;
         Pin::new(&mut self.socket).poll_shutdown(cx)
     }
 
-    /// Whether the handshake has chosen HTTP/2.
+    /// Whether ALPN selected HTTP/2.
     pub(super) fn is_http2(&self) -> bool {
         self.session.alpn_protocol() == Some(b"h2")
     }
 
-    /// The certificate that the other side has proved to be its own.
-    pub(super) fn certificate(&self) -> Option<&[u8]> {
+    /// The peer's end-entity certificate.
+    pub(super) fn peer_certificate(&self) -> Option<&[u8]> {
         self.session.peer_certificates()?.first().map(|certificate| &certificate[..])
     }
 
-    /// Whether a member has said nothing since its last answer. With a client there is always something to come: it answers our last word.
-    pub(super) fn is_silent(&self) -> bool {
+    /// Whether a member has sent nothing since its last response. Always false for a client, which still
+    /// replies to `close_notify`.
+    pub(super) fn is_idle(&self) -> bool {
         matches!(self.session, Connection::Client(_))
-            && self.sealed.is_empty()
+            && self.ciphertext.is_empty()
             && self.session.wants_read()
             && self.socket.try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
@@ -205,12 +218,12 @@ impl Secure {
         !self.session.wants_write()
     }
 
-    pub(super) fn break_off(&self) -> io::Result<()> {
-        self.is_broken.set(true);
+    pub(super) fn abort(&self) -> io::Result<()> {
+        self.is_aborted.set(true);
         self.socket.set_zero_linger()
     }
 
-    pub(super) fn owes_last_word(&self) -> bool {
-        !self.has_ended && !self.is_broken.get() && !self.session.is_handshaking()
+    pub(super) fn needs_close_notify(&self) -> bool {
+        !self.is_shut_down && !self.is_aborted.get() && !self.session.is_handshaking()
     }
 }

@@ -11,10 +11,10 @@ use rustls::server::Acceptor;
 use tokio::{io::Interest, net::TcpStream, task::spawn_local, time::Instant};
 
 use super::{
-    ConnectionGuard, WorkerContext, connection_limit::ConnectionPermit, handshakes::GREETING_TIME, receive,
-    screen, timer::Timer,
+    ConnectionGuard, WorkerContext, check_access, connection_limit::ConnectionPermit,
+    handshakes::HANDSHAKE_TIMEOUT, serve_connection, timer::Timer,
 };
-use crate::{plan::HTTP_PORT, proxy_protocol, tls::is_ca};
+use crate::{plan::HTTP_PORT, proxy_protocol, tls::is_acme_validation};
 
 /// How long a TCP listener waits for a client whose protocol lets the server speak first.
 const SERVER_FIRST_DELAY: Duration = Duration::from_secs(3);
@@ -24,9 +24,9 @@ const TLS_HANDSHAKE: u8 = 22;
 /// A fatal `unrecognized_name` alert (RFC 6066 section 3).
 const UNRECOGNIZED_NAME: [u8; 7] = [21, 3, 3, 0, 2, 2, 112];
 
-/// The start of a connection.
+/// The protocol and host name detected in a connection's first bytes.
 #[derive(Debug, PartialEq, Eq)]
-enum Opening {
+enum DetectedProtocol {
     Tls {
         host: String,
         is_challenge: bool,
@@ -38,65 +38,76 @@ enum Opening {
     Other,
 }
 
-/// `port` is a guard of the port's default listener.
+/// Inspects a connection and spawns it on the matching listener. `default_guard` belongs to the port's
+/// default listener.
 pub(crate) async fn route_connection(
     stream: TcpStream,
     peer: SocketAddr,
-    port: ConnectionGuard,
+    default_guard: ConnectionGuard,
     process_permit: ConnectionPermit,
     worker: Rc<WorkerContext>,
 ) {
-    port.attend().await;
-    let Some(opening) = inspect(&stream, &port, &worker).await else { return };
-    let Some(guard) = select(&opening, port, &worker) else {
-        if matches!(opening, Opening::Tls { .. }) {
+    default_guard.register_waker().await;
+    let Some(protocol) = inspect(&stream, &default_guard, &worker).await else { return };
+    let Some(guard) = select_listener(&protocol, default_guard, &worker) else {
+        if matches!(protocol, DetectedProtocol::Tls { .. }) {
             // With unread data, closing would reset the connection before the client has the alert.
             drop(stream.try_read(&mut worker.peek_buffer.borrow_mut()));
             drop(stream.try_write(&UNRECOGNIZED_NAME));
         }
         return;
     };
-    let Some(guest) = screen(&guard.door().route().listener, &stream, peer) else { return };
-    let Some([listener_permit, project_permit]) = worker.house.charge_shared(guard.door()) else { return };
+    let Some(guest) = check_access(&guard.frontend().route().listener, &stream, peer) else { return };
+    let Some([listener_permit, project_permit]) = worker.process_limit.charge_shared(guard.frontend()) else {
+        return;
+    };
     let permits = [listener_permit, project_permit, process_permit];
-    drop(spawn_local(receive(stream, peer, guard, guest, permits, worker)));
+    drop(spawn_local(serve_connection(stream, peer, guard, guest, permits, worker)));
 }
 
-fn select(opening: &Opening, port: ConnectionGuard, worker: &WorkerContext) -> Option<ConnectionGuard> {
-    let router = port.door().router.borrow().clone();
-    let Some(router) = router else { return Some(port) };
-    let is_tcp = port.door().route().listener.is_tcp;
-    let listener = match opening {
-        Opening::Tls { host, is_challenge: true } => router.select_challenge(host)?,
-        Opening::Tls { host, .. } => router.select(host)?,
-        Opening::Http { host } => match router.select(host) {
+fn select_listener(
+    protocol: &DetectedProtocol,
+    default_guard: ConnectionGuard,
+    worker: &WorkerContext,
+) -> Option<ConnectionGuard> {
+    let router = default_guard.frontend().router.borrow().clone();
+    let Some(router) = router else { return Some(default_guard) };
+    let is_tcp = default_guard.frontend().route().listener.is_tcp;
+    let listener = match protocol {
+        DetectedProtocol::Tls { host, is_challenge: true } => router.select_challenge(host)?,
+        DetectedProtocol::Tls { host, .. } => router.select(host)?,
+        DetectedProtocol::Http { host } => match router.select(host) {
             Some(listener) => listener,
             // An HTTP listener responds with 421.
-            None => return (!is_tcp).then_some(port),
+            None => return (!is_tcp).then_some(default_guard),
         },
         // It may still be a request for a site, and a TCP listener would pass that on unchecked.
-        Opening::Other if is_tcp && router.has_plaintext_sites => return None,
-        Opening::Other => return Some(port),
+        DetectedProtocol::Other if is_tcp && router.has_plaintext_sites => return None,
+        DetectedProtocol::Other => return Some(default_guard),
     };
-    Some(worker.frontend(listener)?.enter())
+    Some(worker.frontend(listener)?.register_connection())
 }
 
-async fn inspect(stream: &TcpStream, port: &ConnectionGuard, worker: &WorkerContext) -> Option<Opening> {
-    let frontend = port.door();
+async fn inspect(
+    stream: &TcpStream,
+    default_guard: &ConnectionGuard,
+    worker: &WorkerContext,
+) -> Option<DetectedProtocol> {
+    let frontend = default_guard.frontend();
     // Browsers connect to port 80 ahead of time, so silence there does not imply another protocol.
     let accepts_silence = frontend.route().listener.is_tcp && frontend.port != HTTP_PORT;
-    let started = Instant::now();
-    let deadline = started + if accepts_silence { SERVER_FIRST_DELAY } else { GREETING_TIME };
+    let started_at = Instant::now();
+    let deadline = started_at + if accepts_silence { SERVER_FIRST_DELAY } else { HANDSHAKE_TIMEOUT };
     let mut timer = Timer::new(deadline);
-    let expired = poll_fn(|cx| timer.poll(frontend.idle_until(started).unwrap_or(deadline), cx));
+    let expired = poll_fn(|cx| timer.poll(frontend.drain_deadline(started_at).unwrap_or(deadline), cx));
     tokio::select! {
         biased;
-        opening = worker.handshakes.limit(peek(stream, worker)) => opening?.ok(),
-        () = expired => accepts_silence.then_some(Opening::Other),
+        protocol = worker.handshakes.limit(peek(stream, worker)) => protocol?.ok(),
+        () = expired => accepts_silence.then_some(DetectedProtocol::Other),
     }
 }
 
-async fn peek(stream: &TcpStream, worker: &WorkerContext) -> io::Result<Opening> {
+async fn peek(stream: &TcpStream, worker: &WorkerContext) -> io::Result<DetectedProtocol> {
     for _ in 0..PEEKS_MAX {
         let ready = stream.ready(Interest::READABLE).await?;
         let result = stream.try_io(Interest::READABLE, || {
@@ -104,8 +115,8 @@ async fn peek(stream: &TcpStream, worker: &WorkerContext) -> io::Result<Opening>
             buffer.resize(HEAD_BYTES_MAX + proxy_protocol::BYTES_MAX, 0);
             let length = recv(stream.as_raw_fd(), &mut buffer, MsgFlags::MSG_PEEK)?;
             match parse(&buffer[..length]) {
-                Some(opening) => Ok(opening),
-                None if ready.is_read_closed() || length == buffer.len() => Ok(Opening::Other),
+                Some(protocol) => Ok(protocol),
+                None if ready.is_read_closed() || length == buffer.len() => Ok(DetectedProtocol::Other),
                 // This clears the readiness, so the next wait ends when more data arrives.
                 None => Err(io::ErrorKind::WouldBlock.into()),
             }
@@ -114,34 +125,37 @@ async fn peek(stream: &TcpStream, worker: &WorkerContext) -> io::Result<Opening>
             return result;
         }
     }
-    Ok(Opening::Other)
+    Ok(DetectedProtocol::Other)
 }
 
 /// Returns `None` if more bytes are needed.
-fn parse(bytes: &[u8]) -> Option<Opening> {
+fn parse(bytes: &[u8]) -> Option<DetectedProtocol> {
     // The selected listener decides whether it accepts a PROXY header from this peer.
     let bytes = match proxy_protocol::read(bytes) {
-        Ok(header) => &bytes[header?.bytes..],
+        Ok(header) => &bytes[header?.length..],
         Err(_absent) => bytes,
     };
     if *bytes.first()? == TLS_HANDSHAKE {
         return parse_client_hello(bytes);
     }
     match Request::read(bytes, 0) {
-        Ok(request) => Some(Opening::Http { host: request?.host.to_owned() }),
-        Err(_malformed) => Some(Opening::Other),
+        Ok(request) => Some(DetectedProtocol::Http { host: request?.host.to_owned() }),
+        Err(_malformed) => Some(DetectedProtocol::Other),
     }
 }
 
-fn parse_client_hello(mut bytes: &[u8]) -> Option<Opening> {
+fn parse_client_hello(mut bytes: &[u8]) -> Option<DetectedProtocol> {
     let mut acceptor = Acceptor::default();
     while !bytes.is_empty() {
-        let Ok(1..) = acceptor.read_tls(&mut bytes) else { return Some(Opening::Other) };
-        let Ok(accepted) = acceptor.accept() else { return Some(Opening::Other) };
+        let Ok(1..) = acceptor.read_tls(&mut bytes) else { return Some(DetectedProtocol::Other) };
+        let Ok(accepted) = acceptor.accept() else { return Some(DetectedProtocol::Other) };
         if let Some(accepted) = accepted {
             let hello = accepted.client_hello();
             let host = hello.server_name().unwrap_or_default().to_ascii_lowercase();
-            return Some(Opening::Tls { host, is_challenge: hello.alpn().is_some_and(is_ca) });
+            return Some(DetectedProtocol::Tls {
+                host,
+                is_challenge: hello.alpn().is_some_and(is_acme_validation),
+            });
         }
     }
     None
@@ -153,7 +167,7 @@ mod tests {
 
     use super::*;
 
-    fn assert_parsed_only_when_complete(bytes: &[u8], expected: Opening) {
+    fn assert_parsed_only_when_complete(bytes: &[u8], expected: DetectedProtocol) {
         for length in 0..bytes.len() {
             assert_eq!(parse(&bytes[..length]), None, "{length}");
         }
@@ -172,7 +186,7 @@ mod tests {
         client.write_tls(&mut hello).unwrap();
         assert_parsed_only_when_complete(
             &hello,
-            Opening::Tls { host: "a.example".to_owned(), is_challenge: true },
+            DetectedProtocol::Tls { host: "a.example".to_owned(), is_challenge: true },
         );
     }
 
@@ -182,9 +196,9 @@ mod tests {
             let request = format!("{header}PROPFIND / HTTP/1.1\r\nHost: a.example\r\n\r\n");
             assert_parsed_only_when_complete(
                 request.as_bytes(),
-                Opening::Http { host: "a.example".to_owned() },
+                DetectedProtocol::Http { host: "a.example".to_owned() },
             );
         }
-        assert_eq!(parse(b"SSH-2.0-OpenSSH_9.2\r\n"), Some(Opening::Other));
+        assert_eq!(parse(b"SSH-2.0-OpenSSH_9.2\r\n"), Some(DetectedProtocol::Other));
     }
 }

@@ -12,83 +12,84 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{http2::Translated, secure::Secure};
+use super::{http2::StreamAdapter, secure::TlsStream};
 
-/// What is shorter is put together before it is written: the kernel takes one piece faster than several.
-const TOGETHER_BYTES: usize = 4_096;
+/// Writes up to this size are copied into one buffer, because the kernel handles that faster than a vectored
+/// write.
+const COALESCE_BYTES_MAX: usize = 4_096;
 
 #[derive(Debug)]
 pub(super) enum Stream {
     Plain(TcpStream),
-    Secure(Box<Secure>),
-    Translated(Box<dyn Translated>),
+    Tls(Box<TlsStream>),
+    Http2(Box<dyn StreamAdapter>),
 }
 
 impl Stream {
-    /// Writes as much as fits at once.
-    pub(super) fn try_write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+    /// Writes as much as possible without waiting.
+    pub(super) fn try_write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(stream) => try_write(stream, pieces),
-            Self::Secure(stream) => stream.try_write_vectored(pieces),
-            Self::Translated(stream) => stream.write(pieces),
+            Self::Plain(stream) => try_write(stream, slices),
+            Self::Tls(stream) => stream.try_write_vectored(slices),
+            Self::Http2(stream) => stream.write(slices),
         }
     }
 
-    /// Whether all that was written has gone.
+    /// Whether no written data is still buffered.
     pub(super) fn is_flushed(&self) -> bool {
         match self {
-            Self::Plain(_) | Self::Translated(_) => true,
-            Self::Secure(stream) => stream.is_flushed(),
+            Self::Plain(_) | Self::Http2(_) => true,
+            Self::Tls(stream) => stream.is_flushed(),
         }
     }
 
-    /// Whether nothing has come, and nothing will.
-    pub(super) fn is_silent(&self) -> bool {
+    /// Whether the connection is open and has no unread data.
+    pub(super) fn is_idle(&self) -> bool {
         match self {
             Self::Plain(stream) => {
                 stream.try_read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
             }
-            Self::Secure(stream) => stream.is_silent(),
-            Self::Translated(_) => false,
+            Self::Tls(stream) => stream.is_idle(),
+            Self::Http2(_) => false,
         }
     }
 
-    /// Has the connection end in an error on the other side.
-    pub(super) fn break_off(&self) -> io::Result<()> {
+    /// Makes the connection end with a reset when it is dropped.
+    pub(super) fn abort(&self) -> io::Result<()> {
         match self {
             Self::Plain(stream) => stream.set_zero_linger(),
-            Self::Secure(stream) => stream.break_off(),
-            Self::Translated(stream) => {
-                stream.break_off();
+            Self::Tls(stream) => stream.abort(),
+            Self::Http2(stream) => {
+                stream.abort();
                 Ok(())
             }
         }
     }
 
-    /// Whether the other side waits for a last word, without which it takes the end for an error.
-    pub(super) fn owes_last_word(&self) -> bool {
+    /// Whether a TLS `close_notify` is still required for a clean close.
+    pub(super) fn needs_close_notify(&self) -> bool {
         match self {
-            Self::Plain(_) | Self::Translated(_) => false,
-            Self::Secure(stream) => stream.owes_last_word(),
+            Self::Plain(_) | Self::Http2(_) => false,
+            Self::Tls(stream) => stream.needs_close_notify(),
         }
     }
 }
 
-fn try_write(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-    if pieces.iter().map(|piece| piece.len()).sum::<usize>() > TOGETHER_BYTES {
-        return stream.try_write_vectored(pieces);
+fn try_write(stream: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    if slices.iter().map(|slice| slice.len()).sum::<usize>() > COALESCE_BYTES_MAX {
+        return stream.try_write_vectored(slices);
     }
-    let mut whole = SmallVec::<[u8; TOGETHER_BYTES]>::new();
-    pieces.iter().for_each(|piece| whole.extend_from_slice(piece));
-    stream.try_write(&whole)
+    let mut coalesced = SmallVec::<[u8; COALESCE_BYTES_MAX]>::new();
+    slices.iter().for_each(|slice| coalesced.extend_from_slice(slice));
+    stream.try_write(&coalesced)
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, room),
-            Self::Secure(stream) => stream.poll_read(cx, room),
-            Self::Translated(stream) => stream.poll_read(cx, room),
+            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
+            Self::Tls(stream) => stream.poll_read(cx, buf),
+            Self::Http2(stream) => stream.poll_read(cx, buf),
         }
     }
 }
@@ -97,24 +98,25 @@ impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, data),
-            Self::Secure(stream) => stream.poll_write(cx, data),
-            Self::Translated(stream) => stream.poll_write(cx, data),
+            Self::Tls(stream) => stream.poll_write(cx, data),
+            Self::Http2(stream) => stream.poll_write(cx, data),
         }
     }
 
-    /// Unlike [`poll_write`](Self::poll_write), it takes data that may still be on its way when this returns. Who uses it has to flush.
+    /// Unlike [`poll_write`](Self::poll_write), this may return while data is still buffered. The caller must
+    /// flush.
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, pieces),
-            Self::Secure(stream) => {
+            Self::Plain(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Self::Tls(stream) => {
                 ready!(stream.poll_flush(cx))?;
-                Poll::Ready(stream.try_write_vectored(pieces))
+                Poll::Ready(stream.try_write_vectored(slices))
             }
-            Self::Translated(stream) => Poll::Ready(stream.write(pieces)),
+            Self::Http2(stream) => Poll::Ready(stream.write(slices)),
         }
     }
 
@@ -125,16 +127,16 @@ impl AsyncWrite for Stream {
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Secure(stream) => stream.poll_flush(cx),
-            Self::Translated(stream) => stream.poll_flush(cx),
+            Self::Tls(stream) => stream.poll_flush(cx),
+            Self::Http2(stream) => stream.poll_flush(cx),
         }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Secure(stream) => stream.poll_shutdown(cx),
-            Self::Translated(stream) => stream.poll_shutdown(),
+            Self::Tls(stream) => stream.poll_shutdown(cx),
+            Self::Http2(stream) => stream.poll_shutdown(),
         }
     }
 }

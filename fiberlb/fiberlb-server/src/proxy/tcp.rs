@@ -1,8 +1,8 @@
-//! Connections of any protocol: whatever comes from one side goes to the other one as it is.
+//! Proxies TCP connections, relaying bytes unchanged in both directions.
 //!
-//! Each direction ends by itself, as it would without us: when one side says that it sends no more, the other one hears just that, and may go
-//! on. An error on one side is an error on the other. A connection goes to its end with the member that it began with, whatever becomes of the
-//! rules; until a member has accepted it, others are tried. Members that speak TLS get it as if it were another protocol within HTTP.
+//! A half-close is propagated, and the other direction stays open. An error on one side resets the other.
+//! Members are tried until one accepts the connection, which then stays with that member across configuration
+//! changes. Connections to TLS members use the same relay as HTTP upgrades.
 
 mod connect;
 mod pipes;
@@ -14,9 +14,9 @@ use fiberlb_balance::Member;
 use photon_runtime::errors::chain;
 use tokio::{net::TcpStream, time::Instant};
 
-pub(super) use self::pipes::Pipes;
+pub(super) use self::pipes::PipePool;
 use self::{
-    connect::{Connected, reach},
+    connect::{MemberConnection, connect_with_retries},
     relay::Relay,
 };
 use super::{
@@ -25,83 +25,99 @@ use super::{
     timer::Timer,
     transport::{Traffic, Transport},
 };
-use crate::{access_log::Recorder, plan::Target, proxy_protocol::Ends};
+use crate::{access_log::Recorder, plan::Target, proxy_protocol::AddressPair};
 
-/// Serves a client until both sides have ended, or nothing has passed for too long.
-pub(super) async fn serve(mut client: TcpStream, ends: Ends, route: &Route, worker: &WorkerContext) {
+/// Serves a client until both directions are closed or the idle timeout expires.
+pub(super) async fn serve(
+    mut client: TcpStream,
+    addresses: AddressPair,
+    route: &Route,
+    worker: &WorkerContext,
+) {
     route.counters.connections.add(1);
-    let mut alarm = Timer::new(Instant::now() + route.listener.member_connect_timeout);
-    let (log, mut total) = (Recorder::default(), Traffic::default());
-    log.begin(route, ends.client, None);
-    let served = match reach(&client, ends, &log, route, worker, &mut alarm).await {
-        Ok((Connected::Secure(mut member), chosen)) => {
+    let mut timer = Timer::new(Instant::now() + route.listener.member_connect_timeout);
+    let log = Recorder::default();
+    let mut total = Traffic::default();
+    log.begin(route, addresses.client, None);
+    let result = match connect_with_retries(&client, addresses, &log, route, worker, &mut timer).await {
+        Ok((MemberConnection::Tls(mut member), pool_member)) => {
             let mut client = Transport::new(client, &worker.buffers);
-            super::pipes::run(&mut client, &mut member, &chosen, route, &mut alarm).await;
+            super::pipes::run(&mut client, &mut member, &pool_member, route, &mut timer).await;
             return log.finish(client.total_traffic());
         }
-        Ok((Connected::Plain(mut member), chosen)) => {
-            let passed =
-                pass(&mut client, (&mut member, &chosen), &mut total, route, worker, &mut alarm).await;
-            passed.inspect_err(|_failure| break_off(&member))
+        Ok((MemberConnection::Plain(mut member), pool_member)) => {
+            let result = relay_both_ways(
+                &mut client,
+                (&mut member, &pool_member),
+                &mut total,
+                route,
+                worker,
+                &mut timer,
+            )
+            .await;
+            result.inspect_err(|_failure| abort(&member))
         }
         Err(failure) => Err(failure),
     };
-    if let Err(failure) = served {
-        route.counters.failed(&failure);
-        log.failure(&failure);
+    if let Err(failure) = result {
+        route.counters.record_failure(&failure);
+        log.set_failure(&failure);
         tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a connection is broken off");
-        if matches!(failure, Failure::NoRoom(_)) {
-            worker.make_room();
+        if matches!(failure, Failure::ResourceExhausted(_)) {
+            worker.release_idle_resources();
         }
-        break_off(&client);
+        abort(&client);
     }
     log.finish(total);
 }
 
-/// Has a connection end in an error on the other side.
-fn break_off(stream: &TcpStream) {
+/// Makes the connection end with a reset when it is dropped.
+fn abort(stream: &TcpStream) {
     if let Err(error) = stream.set_zero_linger() {
         tracing::debug!(%error, "a connection ends as if all were well");
     }
 }
 
-async fn pass(
+async fn relay_both_ways(
     client: &mut TcpStream,
-    (member, chosen): (&mut TcpStream, &Member<Target>),
+    (member, pool_member): (&mut TcpStream, &Member<Target>),
     total: &mut Traffic,
     route: &Route,
     worker: &WorkerContext,
-    alarm: &mut Timer,
+    timer: &mut Timer,
 ) -> Result<(), Failure> {
-    let (of_client, of_member) = (route.listener.client_data_timeout, route.listener.member_data_timeout);
-    let patience = of_client.min(of_member);
-    let mut up = Relay::new(worker, Failure::of_client, Failure::of_member);
-    let mut down = Relay::new(worker, Failure::of_member, Failure::of_client);
-    let mut until = Instant::now() + patience;
-    let closes_on_down = route.closes_on_down(chosen);
+    let client_timeout = route.listener.client_data_timeout;
+    let member_timeout = route.listener.member_data_timeout;
+    let idle_timeout = client_timeout.min(member_timeout);
+    let mut upload = Relay::new(worker, Failure::from_client_error, Failure::from_member_error);
+    let mut download = Relay::new(worker, Failure::from_member_error, Failure::from_client_error);
+    let mut deadline = Instant::now() + idle_timeout;
+    let closes_on_down = route.closes_on_down(pool_member);
     poll_fn(|cx| {
-        if closes_on_down && chosen.is_down() {
+        if closes_on_down && pool_member.is_down() {
             return Poll::Ready(Err(Failure::marked_down()));
         }
-        let sent = up.poll(client, member, down.is_over(), cx);
-        let answered = down.poll(member, client, up.is_over(), cx);
-        let ((received, has_risen), (sent_back, has_sunk)) = (up.take_count(), down.take_count());
-        route.counters.received_bytes.add(received);
-        route.counters.sent_bytes.add(sent_back);
-        total.received += received;
-        total.sent += sent_back;
-        match (sent, answered) {
+        let upload_poll = upload.poll(client, member, download.is_done(), cx);
+        let download_poll = download.poll(member, client, upload.is_done(), cx);
+        let (received_bytes, has_uploaded) = upload.take_progress();
+        let (sent_bytes, has_downloaded) = download.take_progress();
+        route.counters.received_bytes.add(received_bytes);
+        route.counters.sent_bytes.add(sent_bytes);
+        total.received += received_bytes;
+        total.sent += sent_bytes;
+        match (upload_poll, download_poll) {
             (Poll::Ready(Err(failure)), _) | (_, Poll::Ready(Err(failure))) => {
                 return Poll::Ready(Err(failure));
             }
             (Poll::Ready(Ok(())), Poll::Ready(Ok(()))) => return Poll::Ready(Ok(())),
             _ => {}
         }
-        if has_risen || has_sunk {
-            until = Instant::now() + patience;
+        if has_uploaded || has_downloaded {
+            deadline = Instant::now() + idle_timeout;
         }
-        let slow = || if of_client <= of_member { Failure::ClientSlow } else { Failure::MemberSlow };
-        alarm.poll(until, cx).map(|()| Err(slow()))
+        let timeout_failure =
+            || if client_timeout <= member_timeout { Failure::ClientTimeout } else { Failure::MemberTimeout };
+        timer.poll(deadline, cx).map(|()| Err(timeout_failure()))
     })
     .await
 }

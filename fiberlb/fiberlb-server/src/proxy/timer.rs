@@ -1,7 +1,8 @@
-//! One timer for all the time-outs of a connection.
+//! One timer for all timeouts of a connection.
 //!
-//! Each step of a request has a deadline, and nearly all are met. To set a timer for each would cost more than the step, so the timer runs
-//! on: when it rings too early, it is set to the deadline that counts by then.
+//! Each step of a request has a deadline, and almost none expire. Resetting the timer for each would cost
+//! more than the step itself, so it is extended lazily: if it fires early, it is reset to the current
+//! deadline.
 
 use std::{
     pin::Pin,
@@ -14,12 +15,12 @@ use tokio::time::{Instant, Sleep, sleep_until};
 pub(crate) struct Timer(Pin<Box<Sleep>>);
 
 impl Timer {
-    /// An alarm for deadlines that are mostly not before `first`.
+    /// Creates a timer set to `first`. Earlier deadlines work too, but cost a reset.
     pub(crate) fn new(first: Instant) -> Self {
         Self(Box::pin(sleep_until(first)))
     }
 
-    /// Ready once the deadline has passed. The next call may have another one.
+    /// Ready once `deadline` has passed. Each call may pass a different deadline.
     pub(crate) fn poll(&mut self, deadline: Instant, cx: &mut Context<'_>) -> Poll<()> {
         if deadline < self.0.deadline() {
             self.0.as_mut().reset(deadline);
@@ -41,14 +42,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn alarm_rings_at_the_deadline_that_counts_last() {
-        let (began, second) = (Instant::now(), Duration::from_secs(1));
-        let mut alarm = Timer::new(began + second * 50);
-        for (at_first, at_last) in [(50, 70), (90, 80), (81, 95)] {
-            let polled = poll_fn(|cx| Poll::Ready(alarm.poll(began + second * at_first, cx))).await;
-            assert!(polled.is_pending());
-            poll_fn(|cx| alarm.poll(began + second * at_last, cx)).await;
-            assert_eq!(began.elapsed().as_secs(), u64::from(at_last));
+    async fn timer_fires_at_most_recent_deadline() {
+        let start = Instant::now();
+        let second = Duration::from_secs(1);
+        let mut timer = Timer::new(start + second * 50);
+        for (initial_s, final_s) in [(50, 70), (90, 80), (81, 95)] {
+            let poll = poll_fn(|cx| Poll::Ready(timer.poll(start + second * initial_s, cx))).await;
+            assert!(poll.is_pending());
+            poll_fn(|cx| timer.poll(start + second * final_s, cx)).await;
+            assert_eq!(start.elapsed().as_secs(), u64::from(final_s));
         }
     }
 }

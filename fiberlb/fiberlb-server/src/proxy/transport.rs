@@ -15,25 +15,25 @@ use tokio::{io::AsyncWrite as _, net::TcpStream};
 
 use super::{
     buffer::{Buffer, BufferPool},
-    http2::Translated,
-    secure::Secure,
+    http2::StreamAdapter,
+    secure::TlsStream,
     stream::Stream,
 };
 
-/// A connection, what has arrived from it, and what is still to be written to it.
+/// A connection with its input and output buffers.
 #[derive(Debug)]
 pub(crate) struct Transport {
     stream: Stream,
-    /// What has arrived and was not passed on yet.
+    /// Received data that has not been forwarded yet.
     pub(crate) input: Buffer,
-    /// The rest of what was to be written at once.
+    /// The data that [`write`](Self::write) could not send immediately.
     unsent: Vec<u8>,
     traffic: Traffic,
-    /// All that [`take_traffic`](Self::take_traffic) has returned.
-    taken: Traffic,
+    /// The sum of all that [`take_traffic`](Self::take_traffic) has returned.
+    reported_traffic: Traffic,
 }
 
-/// Bytes that came from a connection, and that went to it.
+/// The bytes received and sent on a connection.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Traffic {
     pub(crate) received: u64,
@@ -41,100 +41,103 @@ pub(crate) struct Traffic {
 }
 
 impl Traffic {
-    pub(crate) fn is_any(self) -> bool {
+    pub(crate) fn is_nonzero(self) -> bool {
         self.received > 0 || self.sent > 0
     }
 }
 
 impl Transport {
     pub(crate) fn new(stream: TcpStream, buffers: &Rc<BufferPool>) -> Self {
-        Self::over(Stream::Plain(stream), buffers)
+        Self::from_stream(Stream::Plain(stream), buffers)
     }
 
-    /// One stream of a connection that has others as well.
-    pub(super) fn translated(stream: impl Translated + 'static, buffers: &Rc<BufferPool>) -> Self {
-        Self::over(Stream::Translated(Box::new(stream)), buffers)
+    /// Wraps one stream of an HTTP/2 connection.
+    pub(super) fn from_http2(stream: impl StreamAdapter + 'static, buffers: &Rc<BufferPool>) -> Self {
+        Self::from_stream(Stream::Http2(Box::new(stream)), buffers)
     }
 
-    fn over(stream: Stream, buffers: &Rc<BufferPool>) -> Self {
+    fn from_stream(stream: Stream, buffers: &Rc<BufferPool>) -> Self {
         Self {
             stream,
             input: Buffer::new(buffers),
             unsent: Vec::new(),
             traffic: Traffic::default(),
-            taken: Traffic::default(),
+            reported_traffic: Traffic::default(),
         }
     }
 
-    /// The connection, and what has arrived from it, for whoever speaks another protocol.
+    /// Returns the stream and its buffered input, for use by another protocol.
     pub(super) fn into_parts(self) -> (Stream, Buffer) {
         (self.stream, self.input)
     }
 
-    /// The same connection, of which nothing was used yet, with TLS over it.
-    pub(super) fn secured(self, config: &Arc<ServerConfig>, buffers: &Rc<BufferPool>) -> io::Result<Self> {
+    /// Adds server-side TLS to a connection that has not been read or written yet.
+    pub(super) fn into_tls(self, config: &Arc<ServerConfig>, buffers: &Rc<BufferPool>) -> io::Result<Self> {
         let stream = match self.stream {
-            Stream::Plain(stream) => Stream::Secure(Box::new(Secure::new(stream, config, buffers)?)),
+            Stream::Plain(stream) => Stream::Tls(Box::new(TlsStream::new(stream, config, buffers)?)),
             other => other,
         };
         Ok(Self { stream, ..self })
     }
 
-    /// A connection to a member with TLS over it, whose handshake has not begun.
-    pub(super) fn to_member(stream: TcpStream, session: ClientConnection, buffers: &Rc<BufferPool>) -> Self {
-        Self::over(Stream::Secure(Box::new(Secure::to_member(stream, session, buffers))), buffers)
+    /// Creates a TLS transport to a member, before the handshake.
+    pub(super) fn tls_to_member(
+        stream: TcpStream,
+        session: ClientConnection,
+        buffers: &Rc<BufferPool>,
+    ) -> Self {
+        let tls = Secure::to_member(stream, session, buffers);
+        Self::from_stream(Stream::Tls(Box::new(tls)), buffers)
     }
 
-    /// The certificate that the other side has proved to be its own.
-    pub(super) fn certificate(&self) -> Option<&[u8]> {
-        if let Stream::Secure(stream) = &self.stream { stream.certificate() } else { None }
+    /// The peer's end-entity certificate.
+    pub(super) fn peer_certificate(&self) -> Option<&[u8]> {
+        if let Stream::Tls(stream) = &self.stream { stream.peer_certificate() } else { None }
     }
 
-    /// Waits until both sides have agreed on how they speak.
+    /// Completes the TLS handshake, if the transport uses TLS.
     pub(super) async fn handshake(&mut self) -> io::Result<()> {
         match &mut self.stream {
-            Stream::Plain(_) | Stream::Translated(_) => Ok(()),
-            Stream::Secure(stream) => poll_fn(|cx| stream.poll_handshake(cx)).await,
+            Stream::Plain(_) | Stream::Http2(_) => Ok(()),
+            Stream::Tls(stream) => poll_fn(|cx| stream.poll_handshake(cx)).await,
         }
     }
 
-    /// Waits for something to arrive; 0: nothing will any more.
+    /// Reads into `input` and returns the number of bytes, or 0 at EOF.
     pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let bytes = ready!(self.input.poll_fill(&mut self.stream, cx))?;
         self.traffic.received += bytes as u64;
         Poll::Ready(Ok(bytes))
     }
 
-    /// Writes as much as fits at once. The rest is kept, and goes first with whatever is written next.
-    ///
-    /// # Errors
-    /// Nothing of it was written.
-    pub(crate) fn write(&mut self, mut pieces: &mut [IoSlice<'_>]) -> io::Result<()> {
-        if self.unsent.is_empty() && !pieces.is_empty() {
-            match self.stream.try_write_vectored(pieces) {
+    /// Writes as much as possible without waiting, and buffers the rest for the next write. An error means
+    /// that nothing was written.
+    pub(crate) fn write(&mut self, mut slices: &mut [IoSlice<'_>]) -> io::Result<()> {
+        if self.unsent.is_empty() && !slices.is_empty() {
+            match self.stream.try_write_vectored(slices) {
                 Ok(bytes) => {
                     self.traffic.sent += bytes as u64;
-                    IoSlice::advance_slices(&mut pieces, bytes);
+                    IoSlice::advance_slices(&mut slices, bytes);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
             }
         }
-        pieces.iter().for_each(|piece| self.unsent.extend_from_slice(piece));
+        slices.iter().for_each(|slice| self.unsent.extend_from_slice(slice));
         Ok(())
     }
 
-    /// Answers in place of a member: with `answer`, or with its status and text, as clients of gRPC need them.
-    pub(super) fn reply(&mut self, status: u16, text: &str, answer: &[u8]) -> io::Result<()> {
-        if let Stream::Translated(stream) = &mut self.stream
-            && stream.fail(status, text)?
+    /// Sends a locally generated `response`. A gRPC client gets `status` and `text` as a gRPC error instead.
+    pub(super) fn reply(&mut self, status: u16, text: &str, response: &[u8]) -> io::Result<()> {
+        if let Stream::Http2(stream) = &mut self.stream
+            && stream.try_send_error(status, text)?
         {
             return Ok(());
         }
-        self.write(&mut [IoSlice::new(answer)])
+        self.write(&mut [IoSlice::new(response)])
     }
 
-    /// Writes what was kept, and then some of `data`; says how much of that.
+    /// Writes the buffered output and then some of `data`. Returns the number of bytes written from `data`.
     pub(crate) fn poll_write(&mut self, data: &[u8], cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         while !self.unsent.is_empty() {
             let bytes = ready!(Pin::new(&mut self.stream).poll_write(cx, &self.unsent))?;
@@ -152,59 +155,61 @@ impl Transport {
         Poll::Ready(Ok(bytes))
     }
 
-    /// Writes what was kept, and then says that nothing more comes. What the other side sends still arrives.
-    pub(crate) fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Flushes and shuts down the write side. Reading remains possible.
+    pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_write(&[], cx))?;
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 
-    /// Whether all that was written has gone.
-    pub(crate) fn is_sent(&self) -> bool {
+    /// Whether no written data is still buffered.
+    pub(crate) fn is_flushed(&self) -> bool {
         self.unsent.is_empty() && self.stream.is_flushed()
     }
 
-    /// Whether nothing has come from a connection that has nothing to say. If nothing is known of any news, it asks nobody.
-    pub(crate) fn is_silent(&self) -> bool {
-        self.input.is_empty() && self.stream.is_silent()
+    /// Whether the connection is open and has no unread data. This needs no system call unless the socket is
+    /// marked readable.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.input.is_empty() && self.stream.is_idle()
     }
 
-    /// Has the connection end in an error on the other side, where a plain end would be taken for that of a whole message.
-    pub(crate) fn break_off(&self) {
-        if let Err(error) = self.stream.break_off() {
+    /// Makes the connection end with a reset, for cases where a clean close would look like the end of a
+    /// complete message.
+    pub(crate) fn abort(&self) {
+        if let Err(error) = self.stream.abort() {
             tracing::debug!(%error, "a connection ends as if all were well");
         }
     }
 
-    /// Whether both sides have agreed on HTTP/2 when they met.
+    /// Whether ALPN selected HTTP/2.
     pub(super) fn is_http2(&self) -> bool {
-        matches!(&self.stream, Stream::Secure(stream) if stream.is_http2())
+        matches!(&self.stream, Stream::Tls(stream) if stream.is_http2())
     }
 
-    /// Whether the connection belongs to others as well, and is not for whoever had this to keep.
-    pub(super) fn is_shared(&self) -> bool {
-        matches!(self.stream, Stream::Translated(_))
+    /// Whether this is one stream of an HTTP/2 connection, which cannot be reused for another request.
+    pub(super) fn is_multiplexed(&self) -> bool {
+        matches!(self.stream, Stream::Http2(_))
     }
 
-    /// Whether the other side waits for a last word, without which it takes the end for an error.
-    pub(crate) fn owes_last_word(&self) -> bool {
-        self.stream.owes_last_word()
+    /// Whether a TLS `close_notify` is still required for a clean close.
+    pub(crate) fn needs_close_notify(&self) -> bool {
+        self.stream.needs_close_notify()
     }
 
-    /// What has passed since the last call.
+    /// Returns the traffic since the last call.
     pub(crate) fn take_traffic(&mut self) -> Traffic {
-        self.taken = self.total_traffic();
+        self.reported_traffic = self.total_traffic();
         mem::take(&mut self.traffic)
     }
 
-    /// What has passed since the connection began.
+    /// The traffic since the connection was opened.
     pub(crate) fn total_traffic(&self) -> Traffic {
         Traffic {
-            received: self.taken.received + self.traffic.received,
-            sent: self.taken.sent + self.traffic.sent,
+            received: self.reported_traffic.received + self.traffic.received,
+            sent: self.reported_traffic.sent + self.traffic.sent,
         }
     }
 
-    /// What has passed since [`take_traffic`](Self::take_traffic).
+    /// The traffic since the last [`take_traffic`](Self::take_traffic).
     pub(crate) fn traffic(&self) -> Traffic {
         self.traffic
     }

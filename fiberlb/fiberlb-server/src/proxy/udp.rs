@@ -1,11 +1,11 @@
-//! Datagrams of clients, which go to members, and their answers, which come back.
+//! Proxies UDP datagrams to members, and their replies back to clients.
 //!
-//! All datagrams between a client's port and one of our addresses are a flow, and a flow has one member for as long as it lives. Towards that it
-//! has a socket of its own. So answers find their client, and the kernel tells when nobody listens there any more. A flow ends when nothing has
-//! passed for as long as the listener says, or when others need the room and it was silent for the longest. It moves to another member
-//! if its own is down; one that is drained or removed keeps its flows.
+//! A flow is the traffic between one client address and port and one local address. Each flow has one member
+//! and its own socket to it, which maps replies to the client and reports ICMP errors. A flow expires after
+//! the listener's idle timeout, and at a limit the least recently used flow is evicted. A flow moves to
+//! another member if its member is down. A drained or removed member keeps its flows.
 //!
-//! The kernel gives all datagrams of a flow to the same worker.
+//! The kernel delivers all datagrams of a flow to the same worker.
 
 mod address;
 mod batch;
@@ -14,7 +14,7 @@ mod table;
 
 use std::{future::poll_fn, io, iter, ops::Range, os::fd::AsFd as _, rc::Rc, task::Poll, time::Duration};
 
-use fiberlb_balance::Work;
+use fiberlb_balance::LoadGuard;
 use tokio::{
     io::Interest,
     net::UdpSocket,
@@ -25,40 +25,41 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 pub(crate) use self::batch::Batch;
-use self::{address::Path, flow::Flow, table::Table};
+use self::{address::FlowKey, flow::Flow, table::Table};
 use super::{
     Failure, WorkerContext,
     connection_limit::ConnectionPermit,
     frontend::{ConnectionGuard, Frontend, Route},
     timer::Timer,
 };
-use crate::{handling::Guest, plan::Target};
+use crate::{handling::ClientPermit, plan::Target};
 
-/// Flows of a listener at one worker.
+/// Per listener and worker.
 const FLOWS_MAX: usize = 1 << 16;
-/// After a failure of the socket, which is mostly that memory is short.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The delay after a receive error, which is usually caused by low memory.
+const ERROR_BACKOFF: Duration = Duration::from_millis(10);
 
-/// The flows of a listener at one worker.
+/// The flows of one listener on one worker.
 struct Flows {
     socket: Rc<UdpSocket>,
-    door: Rc<Frontend>,
+    frontend: Rc<Frontend>,
     worker: Rc<WorkerContext>,
-    table: Table<Kept>,
+    table: Table<FlowEntry>,
 }
 
-/// A flow for as long as it is in the table.
-struct Kept {
+/// A flow table entry. Dropping it releases the flow's resources.
+struct FlowEntry {
     flow: Rc<Flow>,
-    /// The member must stay off the nodes, also after it has left its pool.
+    /// The member must not have a node's or another project's address. This applies even after it has left
+    /// its pool.
     is_restricted: bool,
-    /// At the listener, and in the process.
-    _places: [ConnectionPermit; 3],
-    _guest: Guest,
-    _answers: AbortOnDropHandle<()>,
+    /// The listener, project and process permits.
+    _permits: [ConnectionPermit; 3],
+    _guest: ClientPermit,
+    _reply_task: AbortOnDropHandle<()>,
 }
 
-impl Kept {
+impl FlowEntry {
     fn is_blocked(&self, route: &Route) -> bool {
         let tenant = &route.listener.tenant;
         let member = &self.flow.member;
@@ -67,192 +68,208 @@ impl Kept {
     }
 }
 
-impl table::Used for Kept {
+impl table::LastUsed for FlowEntry {
     fn used_at(&self) -> Instant {
-        self.flow.used.get()
+        self.flow.last_used.get()
     }
 }
 
-/// What there is to do.
+/// The reason why the receive loop woke up.
 enum Event {
-    Arrived,
-    /// It is time to look for flows that have ended, or to end.
-    Due,
+    Readable,
+    /// A flow's idle timeout or the drain deadline may have passed.
+    TimerFired,
     Failed,
 }
 
-/// Passes datagrams until the door has closed, and then for a moment the answers to them. `inside` is of the same door.
+/// Forwards datagrams until the frontend closes, and replies until its grace period ends. `guard` must belong
+/// to `frontend`.
 pub(crate) async fn serve(
     socket: UdpSocket,
-    door: Rc<Frontend>,
-    inside: ConnectionGuard,
+    frontend: Rc<Frontend>,
+    guard: ConnectionGuard,
     worker: Rc<WorkerContext>,
 ) {
-    inside.attend().await;
+    guard.register_waker().await;
     let opened_at = Instant::now();
-    let mut alarm = Timer::new(opened_at);
-    let mut flows = Flows { socket: Rc::new(socket), door, worker, table: Table::default() };
+    let mut timer = Timer::new(opened_at);
+    let mut flows = Flows { socket: Rc::new(socket), frontend, worker, table: Table::default() };
     loop {
-        if flows.door.idle_until(opened_at).is_some_and(|at| at <= Instant::now()) {
+        if flows.frontend.drain_deadline(opened_at).is_some_and(|at| at <= Instant::now()) {
             return;
         }
-        match flows.next(opened_at, &mut alarm).await {
-            Event::Arrived => match flows.receive() {
+        match flows.next_event(opened_at, &mut timer).await {
+            Event::Readable => match flows.receive() {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => {
-                    tracing::warn!(port = flows.door.port, %error, "could not receive datagrams");
-                    sleep(PAUSE).await;
+                    tracing::warn!(port = flows.frontend.port, %error, "could not receive datagrams");
+                    sleep(ERROR_BACKOFF).await;
                 }
                 _ => {}
             },
-            Event::Due => flows.table.sweep(Instant::now(), flows.patience()),
+            Event::TimerFired => flows.table.sweep(Instant::now(), flows.idle_timeout()),
             Event::Failed => return,
         }
     }
 }
 
 impl Flows {
-    /// Waits for something to do.
-    async fn next(&self, opened_at: Instant, alarm: &mut Timer) -> Event {
+    async fn next_event(&self, opened_at: Instant, timer: &mut Timer) -> Event {
         poll_fn(|cx| {
-            // The next process reads from the same socket, and a flow must not be at both.
-            let arrived = if self.door.is_closed() { Poll::Pending } else { self.socket.poll_recv_ready(cx) };
-            match arrived {
-                Poll::Ready(Ok(())) => Poll::Ready(Event::Arrived),
+            // Stop reading once closed: the successor process shares this socket, and a flow must not exist
+            // in both.
+            let readiness =
+                if self.frontend.is_closed() { Poll::Pending } else { self.socket.poll_recv_ready(cx) };
+            match readiness {
+                Poll::Ready(Ok(())) => Poll::Ready(Event::Readable),
                 Poll::Ready(Err(_)) => Poll::Ready(Event::Failed),
                 Poll::Pending => {
-                    let due = [self.table.due(), self.door.idle_until(opened_at)].into_iter().flatten().min();
-                    due.map_or(Poll::Pending, |due| alarm.poll(due, cx).map(|()| Event::Due))
+                    let deadline = [self.table.next_check(), self.frontend.drain_deadline(opened_at)]
+                        .into_iter()
+                        .flatten()
+                        .min();
+                    deadline.map_or(Poll::Pending, |deadline| {
+                        timer.poll(deadline, cx).map(|()| Event::TimerFired)
+                    })
                 }
             }
         })
         .await
     }
 
-    /// How long a flow may be silent.
-    fn patience(&self) -> Duration {
-        let route = self.door.route();
+    fn idle_timeout(&self) -> Duration {
+        let route = self.frontend.route();
         route.listener.client_data_timeout.min(route.listener.member_data_timeout)
     }
 
-    /// Passes on what has arrived.
+    /// Receives a batch of datagrams and forwards them.
     fn receive(&mut self) -> io::Result<()> {
-        let (socket, worker) = (Rc::clone(&self.socket), Rc::clone(&self.worker));
+        let socket = Rc::clone(&self.socket);
+        let worker = Rc::clone(&self.worker);
         let mut batch = worker.batch.borrow_mut();
         let count = socket.try_io(Interest::READABLE, || batch.receive(socket.as_fd()))?;
         let mut first = 0;
         while first < count {
-            let path = batch.path(first);
-            let next = (first + 1..count).find(|next| batch.path(*next) != path).unwrap_or(count);
-            if let Some(path) = path {
-                self.pass(path, first..next, &mut batch);
+            let key = batch.flow_key(first);
+            let next = (first + 1..count).find(|next| batch.flow_key(*next) != key).unwrap_or(count);
+            if let Some(key) = key {
+                self.forward(key, first..next, &mut batch);
             }
             first = next;
         }
         Ok(())
     }
 
-    /// Passes on datagrams of one flow.
-    fn pass(&mut self, path: Path, which: Range<usize>, batch: &mut Batch) {
-        let route = self.door.route();
-        if path.server.is_some_and(|server| route.listener.tenant.is_foreign(server))
-            || route.listener.handling.entry.as_ref().is_some_and(|entry| !entry.allows(path.client.ip()))
+    /// Forwards consecutive datagrams of one flow.
+    fn forward(&mut self, key: FlowKey, range: Range<usize>, batch: &mut Batch) {
+        let route = self.frontend.route();
+        if key.server.is_some_and(|server| route.listener.tenant.is_foreign(server))
+            || route.listener.handling.access.as_ref().is_some_and(|entry| !entry.allows(key.client.ip()))
         {
             return;
         }
-        route.counters.received_bytes.add(batch.bytes(which.clone()));
-        // If a member refuses what came before, it is told when the next one is sent, which then has not gone.
+        route.counters.received_bytes.add(batch.bytes(range.clone()));
+        // An ICMP error for an earlier datagram fails the next send without sending anything, so retry once.
         for _ in 0..2 {
-            let Some(flow) = self.flow(path, &route) else { return };
-            match batch.send(flow.socket.as_fd(), which.clone(), None) {
+            let Some(flow) = self.get_or_open(key, &route) else { return };
+            match batch.send(flow.socket.as_fd(), range.clone(), None) {
                 Ok(_bytes) => return,
                 Err(error) => flow.fail(error, &route, &self.worker),
             }
         }
     }
 
-    /// The flow that a datagram belongs to, which may be a new one. There is none if nobody can take it.
-    fn flow(&mut self, path: Path, route: &Rc<Route>) -> Option<Rc<Flow>> {
-        let before = match self.table.get(&path) {
-            Some(kept) if kept.is_blocked(route) => {
-                self.table.remove(&path);
+    /// Returns the flow for `key`, opening or moving it if necessary. Returns `None` if no flow can be
+    /// opened.
+    fn get_or_open(&mut self, key: FlowKey, route: &Rc<Route>) -> Option<Rc<Flow>> {
+        let existing = match self.table.get(&key) {
+            Some(entry) if entry.is_blocked(route) => {
+                self.table.remove(&key);
                 None
             }
-            kept => kept.map(|kept| Rc::clone(&kept.flow)),
+            entry => entry.map(|entry| Rc::clone(&entry.flow)),
         };
-        let is_well = |flow: &Rc<Flow>| !flow.is_over.get() && !flow.member.is_down();
-        if let Some(flow) = before.as_ref().filter(|flow| is_well(flow)) {
-            flow.used.set(Instant::now());
-            return before;
+        let is_healthy = |flow: &Rc<Flow>| !flow.has_failed.get() && !flow.member.is_down();
+        if let Some(flow) = existing.as_ref().filter(|flow| is_healthy(flow)) {
+            flow.last_used.set(Instant::now());
+            return existing;
         }
-        let session = route.session(path.client, iter::empty());
-        let tried: Vec<u128> = before.iter().map(|flow| flow.member.id).collect();
-        let chosen = route.choose(path.client, session, &tried).filter(|member| !member.is_down());
-        match (chosen, before) {
-            (Some(member), _) => self.open(path, member, route),
-            // Nobody is better.
-            (None, Some(flow)) if !flow.is_over.get() => {
-                flow.used.set(Instant::now());
+        let session = route.session(key.client, iter::empty());
+        let tried: Vec<u128> = existing.iter().map(|flow| flow.member.id).collect();
+        let selected = route.select_member(key.client, session, &tried).filter(|member| !member.is_down());
+        match (selected, existing) {
+            (Some(member), _) => self.open(key, member, route),
+            // No healthy member is available, so keep the current one.
+            (None, Some(flow)) if !flow.has_failed.get() => {
+                flow.last_used.set(Instant::now());
                 Some(flow)
             }
-            (None, _) => match route.choose(path.client, session, &[]) {
-                Some(member) => self.open(path, member, route),
+            (None, _) => match route.select_member(key.client, session, &[]) {
+                Some(member) => self.open(key, member, route),
                 None => {
-                    route.counters.failed(&Failure::NoMember);
+                    route.counters.record_failure(&Failure::NoMember);
                     None
                 }
             },
         }
     }
 
-    fn open(&mut self, path: Path, member: Work<Target>, route: &Rc<Route>) -> Option<Rc<Flow>> {
-        // The flow before this one takes up no room any more.
-        self.table.remove(&path);
-        let guest = route.listener.handling.enter(path.client.ip()).filter(|guest| !guest.is_surplus)?;
+    fn open(&mut self, key: FlowKey, member: LoadGuard<Target>, route: &Rc<Route>) -> Option<Rc<Flow>> {
+        // Release the permits of the flow being replaced.
+        self.table.remove(&key);
+        let guest = route.listener.handling.admit(key.client.ip()).filter(|guest| !guest.is_over_limit)?;
         let address = member.target.address;
-        let opened = self
-            .places(route)
-            .and_then(|places| Ok((places, crate::dial::udp(address, member.target.interface)?)));
-        let (places, socket) = match opened {
-            Ok(opened) => opened,
+        let resources = self
+            .acquire_permits(route)
+            .and_then(|permits| Ok((permits, crate::dial::udp(address, member.target.interface)?)));
+        let (permits, socket) = match resources {
+            Ok(resources) => resources,
             Err(error) => {
-                let failure = Failure::of_connecting(error);
-                route.counters.failed(&failure);
-                if failure.is_members() {
-                    self.worker.blame(route, &member, &failure);
+                let failure = Failure::from_connect_error(error);
+                route.counters.record_failure(&failure);
+                if failure.is_member_fault() {
+                    self.worker.record_member_failure(route, &member, &failure);
                 }
                 return None;
             }
         };
         route.counters.connections.add(1);
-        let flow = Rc::new(Flow::new(path, member, socket));
-        let answers =
-            Rc::clone(&flow).answer(Rc::clone(&self.socket), Rc::clone(route), Rc::clone(&self.worker));
-        let answers = AbortOnDropHandle::new(spawn_local(answers));
+        let flow = Rc::new(Flow::new(key, member, socket));
+        let reply_task = Rc::clone(&flow).forward_replies(
+            Rc::clone(&self.socket),
+            Rc::clone(route),
+            Rc::clone(&self.worker),
+        );
+        let reply_task = AbortOnDropHandle::new(spawn_local(reply_task));
         let is_restricted = route.listener.pool.as_ref().is_some_and(|pool| pool.is_restricted(address));
-        let kept =
-            Kept { is_restricted, flow: Rc::clone(&flow), _places: places, _guest: guest, _answers: answers };
-        self.table.put(path, kept, self.patience());
+        let entry = FlowEntry {
+            is_restricted,
+            flow: Rc::clone(&flow),
+            _permits: permits,
+            _guest: guest,
+            _reply_task: reply_task,
+        };
+        self.table.put(key, entry, self.idle_timeout());
         Some(flow)
     }
 
-    /// Room for one more flow. If there is none, the one that was silent for the longest makes it.
-    fn places(&mut self, route: &Route) -> io::Result<[ConnectionPermit; 3]> {
-        let patience = self.patience();
+    /// Acquires the permits for a new flow, evicting the least recently used flow if a limit is reached.
+    fn acquire_permits(&mut self, route: &Route) -> io::Result<[ConnectionPermit; 3]> {
+        let idle_timeout = self.idle_timeout();
         if self.table.len() >= FLOWS_MAX {
-            self.table.evict(patience);
+            self.table.evict(idle_timeout);
         }
-        let enter = || {
+        let acquire = || {
             Some([
-                route.room.try_enter(self.door.places())?,
-                self.worker.house.charge_project(route)?,
-                self.worker.house.try_enter()?,
+                route.connection_limit.try_acquire(self.frontend.connections_max())?,
+                self.worker.process_limit.charge_project(route)?,
+                self.worker.process_limit.try_acquire()?,
             ])
         };
-        let places = enter().or_else(|| {
-            self.table.evict(patience);
-            enter()
+        let permits = acquire().or_else(|| {
+            self.table.evict(idle_timeout);
+            acquire()
         });
-        // For whoever asks, it is as if memory were short.
-        places.ok_or_else(|| io::ErrorKind::OutOfMemory.into())
+        // The caller treats this like any other resource exhaustion.
+        permits.ok_or_else(|| io::ErrorKind::OutOfMemory.into())
     }
 }

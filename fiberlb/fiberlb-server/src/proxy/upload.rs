@@ -1,6 +1,7 @@
-//! A request while it passes from a client to a member.
+//! The state of a request being forwarded from a client to a member.
 //!
-//! What was passed on stays in the client's buffer for as long as there is room and no answer. So it can be sent again, to another member.
+//! Forwarded data stays in the client's buffer until the buffer is full or a response starts, so that the
+//! request can be replayed to another member.
 
 use std::io;
 
@@ -12,35 +13,36 @@ use crate::handling::HeadEdits;
 #[derive(Debug)]
 pub(super) struct Upload {
     body: Body,
-    /// The client does not say how much there is.
+    /// The body's length is not known in advance.
     is_stream: bool,
-    /// How much of the client's buffer belongs to the request.
-    arrived: usize,
-    /// How much of that was passed on.
-    passed: usize,
-    /// The buffer still begins with the request.
-    is_kept: bool,
-    /// The member takes no more of it.
+    /// The number of bytes in the client's buffer that belong to this request.
+    received_bytes: usize,
+    /// How many of `received_bytes` have been forwarded.
+    forwarded_bytes: usize,
+    /// The buffer still holds the request from its first byte.
+    is_replayable: bool,
+    /// The member has stopped reading the request.
     is_declined: bool,
 }
 
 impl Upload {
-    /// A request that stands at the beginning of `buffer`.
-    ///
-    /// # Errors
-    /// If its data is malformed.
+    /// Starts tracking the request at the start of `buffer`. Fails if its body is malformed.
     pub(super) fn new(request: &Request<'_>, buffer: &[u8]) -> Result<Self, Fault> {
         let mut body = Body::new(request.framing);
-        let arrived = request.head_bytes + body.take(&buffer[request.head_bytes..])?;
+        let received_bytes = request.head_bytes + body.take(&buffer[request.head_bytes..])?;
         let is_stream = request.framing == Framing::Chunked;
-        Ok(Self { body, is_stream, arrived, passed: 0, is_kept: true, is_declined: false })
+        Ok(Self {
+            body,
+            is_stream,
+            received_bytes,
+            forwarded_bytes: 0,
+            is_replayable: true,
+            is_declined: false,
+        })
     }
 
-    /// Writes the head, and the data that is there already.
-    ///
-    /// # Errors
-    /// Nothing of it was written.
-    pub(super) fn begin(
+    /// Writes the head and the body data received so far. An error means that nothing was written.
+    pub(super) fn send_head(
         &mut self,
         request: &Request<'_>,
         buffer: &[u8],
@@ -49,50 +51,48 @@ impl Upload {
         member: &mut Transport,
     ) -> io::Result<()> {
         let rewritten;
-        let mut pieces = request.for_member(forwarded);
-        if let Some(head) = edits.apply(request, &pieces) {
-            (rewritten, pieces) = (head, Slices::default());
-            pieces.push(&rewritten);
+        let mut slices = request.for_member(forwarded);
+        if let Some(head) = edits.apply(request, &slices) {
+            rewritten = head;
+            slices = Slices::default();
+            slices.push(&rewritten);
         }
-        pieces.push(&buffer[request.head_bytes..self.arrived]);
-        member.write(&mut pieces)?;
-        self.passed = self.arrived;
+        slices.push(&buffer[request.head_bytes..self.received_bytes]);
+        member.write(&mut slices)?;
+        self.forwarded_bytes = self.received_bytes;
         Ok(())
     }
 
-    /// What of the client's buffer is to be passed on.
-    pub(super) fn waiting<'a>(&self, buffer: &'a Buffer) -> &'a [u8] {
-        &buffer.bytes()[self.passed..self.arrived]
+    /// The buffered request data that has not been forwarded yet.
+    pub(super) fn pending<'a>(&self, buffer: &'a Buffer) -> &'a [u8] {
+        &buffer.bytes()[self.forwarded_bytes..self.received_bytes]
     }
 
-    pub(super) fn pass(&mut self, bytes: usize) {
-        self.passed += bytes;
+    pub(super) fn advance(&mut self, bytes: usize) {
+        self.forwarded_bytes += bytes;
     }
 
-    /// Takes what has come behind the rest.
-    ///
-    /// # Errors
-    /// If it is malformed.
-    pub(super) fn take(&mut self, buffer: &Buffer) -> Result<(), Fault> {
-        self.arrived += self.body.take(&buffer.bytes()[self.arrived..])?;
+    /// Parses newly received body data. Fails if it is malformed.
+    pub(super) fn parse_body(&mut self, buffer: &Buffer) -> Result<(), Fault> {
+        self.received_bytes += self.body.take(&buffer.bytes()[self.received_bytes..])?;
         Ok(())
     }
 
-    /// Takes what was passed on out of the buffer. After that the request cannot be sent again.
-    pub(super) fn let_go(&mut self, buffer: &mut Buffer) {
-        buffer.consume(self.passed);
-        self.arrived -= self.passed;
-        self.passed = 0;
-        self.is_kept = false;
+    /// Removes the forwarded data from the buffer. The request can no longer be replayed.
+    pub(super) fn discard_forwarded(&mut self, buffer: &mut Buffer) {
+        buffer.consume(self.forwarded_bytes);
+        self.received_bytes -= self.forwarded_bytes;
+        self.forwarded_bytes = 0;
+        self.is_replayable = false;
     }
 
-    /// Takes all of the request out of the buffer, so that the next one is at its beginning.
+    /// Removes the whole request from the buffer, which then starts with the next request.
     pub(super) fn finish(mut self, buffer: &mut Buffer) {
-        self.passed = self.arrived;
-        self.let_go(buffer);
+        self.forwarded_bytes = self.received_bytes;
+        self.discard_forwarded(buffer);
     }
 
-    /// The member has stopped to read. It may have answered before.
+    /// Records that the member has stopped reading. It may already have responded.
     pub(super) fn decline(&mut self) {
         self.is_declined = true;
     }
@@ -101,23 +101,22 @@ impl Upload {
         self.is_declined
     }
 
-    /// Whether the client has sent all of it.
-    pub(super) fn has_arrived(&self) -> bool {
+    /// Whether the whole request has been received from the client.
+    pub(super) fn is_received(&self) -> bool {
         self.body.is_complete()
     }
 
-    /// Whether the member has got all of it, but for what is on its way.
-    pub(super) fn has_passed(&self) -> bool {
-        self.has_arrived() && self.passed == self.arrived && !self.is_declined
+    /// Whether the whole request has been written to the member's transport.
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.is_received() && self.forwarded_bytes == self.received_bytes && !self.is_declined
     }
 
-    /// Whether nobody knows when its data ends.
+    /// Whether the body's length is unknown.
     pub(super) fn is_stream(&self) -> bool {
         self.is_stream
     }
 
-    /// Whether it could be sent again.
-    pub(super) fn is_kept(&self) -> bool {
-        self.is_kept
+    pub(super) fn is_replayable(&self) -> bool {
+        self.is_replayable
     }
 }

@@ -1,5 +1,5 @@
-//! Exchanges isolation state with the other services: domain grants, host names in use, and PrismNET's
-//! verdict on members.
+//! Exchanges isolation state with the other services: domain grants, host names in use, and the members that
+//! PrismNET rejects.
 //!
 //! Results are stored as records, so nodes keep enforcing them while those services are down.
 
@@ -39,11 +39,11 @@ impl Reconciler {
         });
     }
 
-    /// The plan, if this is the first living node.
+    /// Returns the plan if this node is the leader, which is the first live node by name.
     async fn leading_plan(&self) -> Option<Arc<Plan>> {
-        let living = self.machines.living().await.ok()?;
+        let live_nodes = self.nodes.living().await.ok()?;
         let plan = Arc::clone(&self.plans.borrow());
-        (plan.version > Version::ABSENT && living.keys().next() == Some(&self.node)).then_some(plan)
+        (plan.version > Version::ABSENT && live_nodes.keys().next() == Some(&self.node)).then_some(plan)
     }
 
     async fn hosts_in_use(self) -> Option<Hosts> {
@@ -56,12 +56,12 @@ impl Reconciler {
     }
 
     async fn follow_grants(&self, condition: &Condition) {
-        let mut reported = Version::ABSENT;
+        let mut reported_version = Version::ABSENT;
         loop {
             sleep(INTERVAL).await;
             let plan = Arc::clone(&self.plans.borrow());
-            if plan.version != reported {
-                reported = plan.version;
+            if plan.version != reported_version {
+                reported_version = plan.version;
                 report_conflicts(&plan, condition);
             }
             if self.projects.domains().is_some_and(|grants| grants != plan.source.isolation.grants)
@@ -72,7 +72,8 @@ impl Reconciler {
         }
     }
 
-    /// Any node may do this. It reads the grants from the store, so a stale cache cannot undo a change.
+    /// Copies the domain grants into FiberLB's records. Any node may do this: the grants are read from the
+    /// store, so a stale cache cannot undo a change.
     async fn copy_grants(&self) -> Result<(), BoxError> {
         let stored = photon_records::read::<GrantsRecord>(self.editor.store(), keys::DOMAIN_GRANTS).await?;
         let grants = self.editor.grants().await?;
@@ -85,13 +86,13 @@ impl Reconciler {
 
     async fn recheck_members(&self) {
         while self.editor.cloud.has_networks() {
-            let started = Instant::now();
+            let started_at = Instant::now();
             if let Some(plan) = self.leading_plan().await
                 && let Err(error) = self.update_blocks(&plan.source).await
             {
                 tracing::warn!(error = %chain(error.as_ref()), "could not store the blocked members");
             }
-            sleep(RECHECK_INTERVAL.max(started.elapsed() * PAUSE_FACTOR)).await;
+            sleep(RECHECK_INTERVAL.max(started_at.elapsed() * PAUSE_FACTOR)).await;
         }
     }
 
@@ -135,11 +136,13 @@ fn member_queries(state: &DesiredState) -> BTreeMap<&str, Vec<(Uuid, MemberQuery
         for (address, member) in &pool.members {
             // A member that follows a port is moved or removed with it.
             let follows_port = member.guest.is_some_and(|guest| guest.port.is_some());
-            let own = (!follows_port).then(|| address.ip());
-            for ip in own.into_iter().chain(member.monitor_address) {
+            let member_ip = (!follows_port).then(|| address.ip());
+            for ip in member_ip.into_iter().chain(member.monitor_address) {
                 let subnet = match member.guest {
                     Some(guest) => guest.subnet.to_string(),
-                    None if member.is_restricted && state.address_pools.of(ip).is_none() => String::new(),
+                    None if member.is_restricted && state.address_pools.containing(ip).is_none() => {
+                        String::new()
+                    }
                     None => continue,
                 };
                 let query = MemberQuery { subnet, address: ip.to_string(), ..MemberQuery::default() };

@@ -1,31 +1,31 @@
-//! Hosts for which a CA is asked by ACME, as people write them.
+//! Validates and normalizes the host names of ACME certificates.
 //!
-//! What is refused here costs nothing. A CA counts how often it had to refuse something, and soon listens to nobody of us any more.
+//! CAs rate-limit failed orders, which would affect every project, so invalid names are rejected here first.
 
 use std::net::IpAddr;
 
 use super::{Invalid, quoted};
 
 const FIELD: &str = "acme";
-/// In one certificate. It is Let's Encrypt's limit.
+/// Let's Encrypt's limit per certificate.
 const HOSTS_MAX: usize = 100;
-/// RFC 1035 §2.3.4, without the length of the root.
+/// RFC 1035 §2.3.4, in text form without the trailing dot.
 const HOST_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
-/// The hosts of a certificate, each once and as clients ask for them.
-pub(crate) fn hosts(wanted: &[String]) -> Result<Vec<String>, Invalid> {
-    if wanted.is_empty() {
+/// Validates a certificate's host names. Returns them deduplicated, in lower case and without trailing dots.
+pub(crate) fn hosts(names: &[String]) -> Result<Vec<String>, Invalid> {
+    if names.is_empty() {
         return Err(Invalid::new(FIELD, "nothing", "at least one host name"));
     }
-    if wanted.len() > HOSTS_MAX {
-        let found = format!("a list of {}", wanted.len());
+    if names.len() > HOSTS_MAX {
+        let found = format!("a list of {}", names.len());
         let accepted = format!("at most {HOSTS_MAX} hosts in one certificate; make another one for the rest");
         return Err(Invalid::new(FIELD, found, accepted));
     }
-    let mut hosts = Vec::with_capacity(wanted.len());
-    for name in wanted {
-        let host = host(FIELD, name)?;
+    let mut hosts = Vec::with_capacity(names.len());
+    for name in names {
+        let host = normalize_host(FIELD, name)?;
         if !hosts.contains(&host) {
             hosts.push(host);
         }
@@ -33,21 +33,21 @@ pub(crate) fn hosts(wanted: &[String]) -> Result<Vec<String>, Invalid> {
     Ok(hosts)
 }
 
-pub(super) fn host(field: &str, name: &str) -> Result<String, Invalid> {
-    let refuse = |accepted: &str| Err(Invalid::new(field, quoted(name), accepted));
+pub(super) fn normalize_host(field: &str, name: &str) -> Result<String, Invalid> {
+    let reject = |accepted: &str| Err(Invalid::new(field, quoted(name), accepted));
     let host = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     if !host.is_ascii() {
-        return refuse("internationalized names in their ASCII form (xn--…)");
+        return reject("internationalized names in their ASCII form (xn--…)");
     }
     let domain = host.strip_prefix("*.").unwrap_or(&host);
     if domain.contains('*') {
-        return refuse("a wildcard only as the whole first label, such as *.shop.example");
+        return reject("a wildcard only as the whole first label, such as *.shop.example");
     }
     if domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok() {
-        return refuse("a host name, not an IP address");
+        return reject("a host name, not an IP address");
     }
     let is_host = host.len() <= HOST_BYTES_MAX && is_host_name(domain);
-    if is_host { Ok(host) } else { refuse("a host name, such as shop.example") }
+    if is_host { Ok(host) } else { reject("a host name, such as shop.example") }
 }
 
 /// Whether this is a lower-case host name without a trailing dot.
@@ -56,9 +56,9 @@ pub(crate) fn is_host_name(name: &str) -> bool {
 }
 
 fn is_label(label: &str) -> bool {
-    let is_inside = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     (1..=LABEL_BYTES_MAX).contains(&label.len())
-        && label.bytes().all(is_inside)
+        && label.bytes().all(is_allowed)
         && !label.starts_with('-')
         && !label.ends_with('-')
 }
@@ -69,19 +69,19 @@ mod tests {
 
     fn hosts(names: &[&str]) -> Result<Vec<String>, String> {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
-        super::hosts(&names).map_err(|refused| refused.to_string())
+        super::hosts(&names).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn same_host_counts_once_however_it_is_written() {
-        let written = ["Shop.Example", "shop.example.", "www.shop.example", "shop.example"];
-        assert_eq!(hosts(&written).unwrap(), ["shop.example", "www.shop.example"]);
+    fn hosts_are_normalized_and_deduplicated() {
+        let spellings = ["Shop.Example", "shop.example.", "www.shop.example", "shop.example"];
+        assert_eq!(hosts(&spellings).unwrap(), ["shop.example", "www.shop.example"]);
         assert_eq!(hosts(&["xn--bcher-kva.example", "intranet"]).unwrap().len(), 2);
     }
 
     #[test]
-    fn what_no_ca_would_sign_is_refused_with_a_reason() {
-        for (name, why) in [
+    fn invalid_hosts_are_rejected_with_reason() {
+        for (name, reason) in [
             ("a.*.shop.example", "a wildcard only"),
             ("*", "a wildcard only"),
             ("w*.shop.example", "a wildcard only"),
@@ -96,8 +96,8 @@ mod tests {
             ("", "such as shop.example"),
             (".", "such as shop.example"),
         ] {
-            let refused = hosts(&[name]).unwrap_err();
-            assert!(refused.starts_with("acme: ") && refused.contains(why), "{refused}");
+            let error = hosts(&[name]).unwrap_err();
+            assert!(error.starts_with("acme: ") && error.contains(reason), "{error}");
         }
         let many: Vec<String> = (0..=HOSTS_MAX).map(|number| format!("h{number}.example")).collect();
         assert!(super::hosts(&many).unwrap_err().to_string().contains("a list of 101"));

@@ -1,21 +1,21 @@
-//! Certificates, and what a listener speaks, as people ask for them.
+//! Validates certificates, listener protocols and ALPN lists.
 
 use std::collections::BTreeMap;
 
 use fiberlb_proto::v1::{self, AlpnProtocols, CertificateSpec};
 
-use super::{Invalid, fixed, name, quoted, text};
+use super::{Invalid, ensure_unchanged, quoted, validate_name, validate_text};
 use crate::metadata::records::{CertificateRecord, ListenerProtocol, Stamp};
 
-/// What can be spoken over TLS.
+/// The supported ALPN protocols.
 const ALPN: [&str; 3] = ["h2", "http/1.1", "http/1.0"];
 
-/// A certificate, without what is in its files.
+/// Validates a certificate's name and description. The caller handles its PEM data.
 pub(crate) fn certificate(
     spec: &CertificateSpec,
-    before: Option<CertificateRecord>,
+    current: Option<CertificateRecord>,
 ) -> Result<CertificateRecord, Invalid> {
-    let before = before.unwrap_or_else(|| CertificateRecord {
+    let current = current.unwrap_or_else(|| CertificateRecord {
         name: String::new(),
         description: String::new(),
         chain: String::new(),
@@ -26,15 +26,18 @@ pub(crate) fn certificate(
         acme: None,
     });
     Ok(CertificateRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        ..before
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        ..current
     })
 }
 
-/// What a listener speaks. That stays as it was when it was created.
-pub(super) fn protocol(wanted: i32, before: Option<ListenerProtocol>) -> Result<ListenerProtocol, Invalid> {
-    let wanted = match v1::ListenerProtocol::try_from(wanted) {
+/// Validates a listener's protocol, which cannot change after creation.
+pub(super) fn listener_protocol(
+    requested: i32,
+    current: Option<ListenerProtocol>,
+) -> Result<ListenerProtocol, Invalid> {
+    let requested = match v1::ListenerProtocol::try_from(requested) {
         Ok(v1::ListenerProtocol::Unspecified) => None,
         Ok(v1::ListenerProtocol::Http) => Some(ListenerProtocol::Http),
         Ok(v1::ListenerProtocol::TerminatedHttps) => Some(ListenerProtocol::TerminatedHttps),
@@ -42,18 +45,22 @@ pub(super) fn protocol(wanted: i32, before: Option<ListenerProtocol>) -> Result<
         Ok(v1::ListenerProtocol::Udp) => Some(ListenerProtocol::Udp),
         Ok(v1::ListenerProtocol::Prometheus) => Some(ListenerProtocol::Prometheus),
         Err(_unknown) => {
-            return Err(Invalid::new("protocol", wanted, "HTTP, TERMINATED_HTTPS, TCP, UDP or PROMETHEUS"));
+            return Err(Invalid::new(
+                "protocol",
+                requested,
+                "HTTP, TERMINATED_HTTPS, TCP, UDP or PROMETHEUS",
+            ));
         }
     };
-    match before {
-        Some(before) => fixed("protocol", wanted, before).map(|()| before),
-        None => Ok(wanted.unwrap_or(ListenerProtocol::Http)),
+    match current {
+        Some(current) => ensure_unchanged("protocol", requested, current).map(|()| current),
+        None => Ok(requested.unwrap_or(ListenerProtocol::Http)),
     }
 }
 
-/// What clients or members may choose from, each once.
-pub(super) fn alpn(wanted: Option<&AlpnProtocols>, before: Vec<String>) -> Result<Vec<String>, Invalid> {
-    let Some(AlpnProtocols { protocols }) = wanted else { return Ok(before) };
+/// Validates and deduplicates the ALPN protocols offered to clients or members.
+pub(super) fn alpn(requested: Option<&AlpnProtocols>, current: Vec<String>) -> Result<Vec<String>, Invalid> {
+    let Some(AlpnProtocols { protocols }) = requested else { return Ok(current) };
     let mut alpn = Vec::with_capacity(ALPN.len());
     for protocol in protocols {
         if !ALPN.contains(&protocol.as_str()) {
@@ -71,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_http_is_spoken_over_tls() {
+    fn alpn_deduplicates_and_rejects_unsupported_protocols() {
         let alpn = |protocols: &[&str]| {
             let protocols = protocols.iter().map(|&protocol| protocol.to_owned()).collect();
             alpn(Some(&AlpnProtocols { protocols }), Vec::new())

@@ -8,37 +8,37 @@ use super::{Invalid, TEXT_BYTES_MAX, in_range, quoted};
 use crate::{
     cidr::Cidr,
     metadata::{
-        handling::{HandlingRecord, Passed, PersistenceRecord},
+        handling::{HandlingRecord, PassthroughHeaders, PersistenceRecord},
         records::{ListenerProtocol, PoolProtocol},
     },
 };
 
 const CIDRS_MAX: usize = 250;
 const HOST_NAMES_MAX: usize = 100;
-/// More than that nobody sends, and nobody could measure.
-const REQUESTS: RangeInclusive<u32> = 0..=1_000_000;
+/// The accepted per-client request limits. A higher rate could be neither reached nor measured.
+const REQUEST_LIMIT_RANGE: RangeInclusive<u32> = 0..=1_000_000;
 
-/// How a listener treats its clients. Its policies stay as they are.
+/// Validates a listener's access and request handling settings. Its policies are left unchanged.
 pub(super) fn handling(
     spec: &ListenerSpec,
     protocol: ListenerProtocol,
-    before: HandlingRecord,
+    current: HandlingRecord,
 ) -> Result<HandlingRecord, Invalid> {
     if !protocol.has_requests() {
-        only_of_requests(spec)?;
+        reject_http_settings(spec)?;
     }
     if spec.access_log() && protocol == ListenerProtocol::Udp {
         return Err(Invalid::new("access_log", true, "false for UDP listeners"));
     }
     let allowed_cidrs = match &spec.allowed_cidrs {
-        Some(wanted) => cidrs("allowed_cidrs", &wanted.cidrs)?,
-        None => before.allowed_cidrs,
+        Some(requested) => parse_cidrs("allowed_cidrs", &requested.cidrs)?,
+        None => current.allowed_cidrs,
     };
-    let requests_max = spec.client_request_limit.unwrap_or(before.client_requests_max);
-    let replaces_forwarded = spec.replace_forwarded_headers.unwrap_or(before.replaces_forwarded);
+    let requests_max = spec.client_request_limit.unwrap_or(current.client_requests_max);
+    let replaces_forwarded = spec.replace_forwarded_headers.unwrap_or(current.replaces_forwarded);
     let trusted_proxies = match &spec.trusted_proxies {
-        Some(list) => cidrs("trusted_proxies", &list.cidrs)?,
-        None if replaces_forwarded => before.trusted_proxies,
+        Some(list) => parse_cidrs("trusted_proxies", &list.cidrs)?,
+        None if replaces_forwarded => current.trusted_proxies,
         None => Vec::new(),
     };
     if !replaces_forwarded && !trusted_proxies.is_empty() {
@@ -48,22 +48,22 @@ pub(super) fn handling(
     Ok(HandlingRecord {
         host_names: match &spec.host_names {
             Some(list) => host_names(&list.names, protocol)?,
-            None => before.host_names,
+            None => current.host_names,
         },
-        checks_owners: before.checks_owners,
+        checks_owners: current.checks_owners,
         replaces_forwarded,
         trusted_proxies,
         passed: match &spec.insert_headers {
-            Some(wanted) if protocol.has_requests() => passed(wanted, before.passed),
-            _ => before.passed,
+            Some(requested) if protocol.has_requests() => passed_headers(requested, current.passed),
+            _ => current.passed,
         },
         allowed_cidrs,
-        client_requests_max: in_range("client_request_limit", requests_max, REQUESTS)?,
-        client_connections_max: spec.client_connection_limit.unwrap_or(before.client_connections_max),
-        policies: before.policies,
-        rewrite: super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, before.rewrite)?,
-        access_log: spec.access_log.unwrap_or(before.access_log),
-        abort_on_close: spec.abort_on_close.unwrap_or(before.abort_on_close),
+        client_requests_max: in_range("client_request_limit", requests_max, REQUEST_LIMIT_RANGE)?,
+        client_connections_max: spec.client_connection_limit.unwrap_or(current.client_connections_max),
+        policies: current.policies,
+        rewrite: super::rewrite::rewrite(spec.rewrite.as_ref(), spec.clear_rewrite, current.rewrite)?,
+        access_log: spec.access_log.unwrap_or(current.access_log),
+        abort_on_close: spec.abort_on_close.unwrap_or(current.abort_on_close),
     })
 }
 
@@ -79,7 +79,7 @@ fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String
     }
     let mut hosts = Vec::new();
     for name in names {
-        let host = super::acme::host(FIELD, name)?;
+        let host = super::acme::normalize_host(FIELD, name)?;
         if host.strip_prefix("*.").is_some_and(|domain| !domain.contains('.')) {
             return Err(Invalid::new(
                 FIELD,
@@ -94,12 +94,12 @@ fn host_names(names: &[String], protocol: ListenerProtocol) -> Result<Vec<String
     Ok(hosts)
 }
 
-/// Refuses what nobody can do who does not read requests.
-fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
+/// Rejects the settings that require an HTTP listener.
+fn reject_http_settings(spec: &ListenerSpec) -> Result<(), Invalid> {
     let inserts = |headers: &InsertHeaders| {
         [headers.x_forwarded_for, headers.x_forwarded_port, headers.x_forwarded_proto].contains(&Some(true))
     };
-    for (field, is_wanted) in [
+    for (field, is_set) in [
         ("client_request_limit", spec.client_request_limit.is_some_and(|limit| limit > 0)),
         ("insert_headers", spec.insert_headers.as_ref().is_some_and(inserts)),
         ("policies", !spec.policies.is_empty()),
@@ -107,7 +107,7 @@ fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
         ("abort_on_close", spec.abort_on_close()),
         ("replace_forwarded_headers", spec.replace_forwarded_headers()),
     ] {
-        if is_wanted {
+        if is_set {
             let accepted = "no value, except on HTTP and TERMINATED_HTTPS listeners";
             return Err(Invalid::new(field, "a value", accepted));
         }
@@ -115,27 +115,27 @@ fn only_of_requests(spec: &ListenerSpec) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn passed(wanted: &InsertHeaders, before: Passed) -> Passed {
+fn passed_headers(requested: &InsertHeaders, current: PassthroughHeaders) -> PassthroughHeaders {
     let is_passed =
-        |is_inserted: Option<bool>, before| is_inserted.map_or(before, |is_inserted| !is_inserted);
-    Passed {
-        x_forwarded_for: is_passed(wanted.x_forwarded_for, before.x_forwarded_for),
-        x_forwarded_port: is_passed(wanted.x_forwarded_port, before.x_forwarded_port),
-        x_forwarded_proto: is_passed(wanted.x_forwarded_proto, before.x_forwarded_proto),
+        |is_inserted: Option<bool>, current| is_inserted.map_or(current, |is_inserted| !is_inserted);
+    PassthroughHeaders {
+        x_forwarded_for: is_passed(requested.x_forwarded_for, current.x_forwarded_for),
+        x_forwarded_port: is_passed(requested.x_forwarded_port, current.x_forwarded_port),
+        x_forwarded_proto: is_passed(requested.x_forwarded_proto, current.x_forwarded_proto),
     }
 }
 
-/// Networks, each once.
-pub(super) fn cidrs(field: &str, wanted: &[String]) -> Result<Vec<Cidr>, Invalid> {
-    if wanted.len() > CIDRS_MAX {
+/// Parses and deduplicates a list of CIDRs.
+pub(super) fn parse_cidrs(field: &str, requested: &[String]) -> Result<Vec<Cidr>, Invalid> {
+    if requested.len() > CIDRS_MAX {
         return Err(Invalid::new(
             field,
-            format!("a list of {}", wanted.len()),
+            format!("a list of {}", requested.len()),
             format!("at most {CIDRS_MAX}"),
         ));
     }
-    let mut cidrs = Vec::with_capacity(wanted.len());
-    for text in wanted {
+    let mut cidrs = Vec::with_capacity(requested.len());
+    for text in requested {
         let accepted = "networks such as 10.0.0.0/8 or fd00::/8, and single addresses";
         let cidr: Cidr = text.parse().map_err(|_malformed| Invalid::new(field, quoted(text), accepted))?;
         if !cidrs.contains(&cidr) {
@@ -145,7 +145,7 @@ pub(super) fn cidrs(field: &str, wanted: &[String]) -> Result<Vec<Cidr>, Invalid
     Ok(cidrs)
 }
 
-/// How clients of a pool are bound to members; `None`: they are not.
+/// Validates a pool's session persistence. Returns `None` if it is turned off.
 pub(super) fn persistence(
     spec: &SessionPersistence,
     protocol: PoolProtocol,
@@ -180,7 +180,7 @@ pub(super) fn persistence(
     }
 }
 
-/// Whether a text can be the name of a header or a cookie (RFC 9110 §5.6.2).
+/// Whether `text` is a valid header or cookie name (RFC 9110 §5.6.2).
 pub(super) fn is_token(text: &str) -> bool {
     let is_char = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     !text.is_empty() && text.bytes().all(is_char)
@@ -195,7 +195,7 @@ mod tests {
     const HTTP: ListenerProtocol = ListenerProtocol::Http;
 
     #[test]
-    fn what_is_not_told_stays() {
+    fn omitted_fields_keep_their_values() {
         let headers = InsertHeaders { x_forwarded_proto: Some(false), ..InsertHeaders::default() };
         let cidrs = ["10.1.0.0/8", "10.0.0.0/8", "fd00::1"].map(str::to_owned).to_vec();
         let spec = ListenerSpec {
@@ -204,37 +204,40 @@ mod tests {
             client_request_limit: Some(50),
             ..ListenerSpec::default()
         };
-        let first = handling(&spec, HTTP, HandlingRecord::default()).unwrap();
-        assert_eq!(first.passed, Passed { x_forwarded_proto: true, ..Passed::default() });
-        let shown: Vec<String> = first.allowed_cidrs.iter().map(ToString::to_string).collect();
-        assert_eq!(shown, ["10.0.0.0/8", "fd00::1/128"]);
-        assert_eq!(handling(&ListenerSpec::default(), HTTP, first.clone()).unwrap(), first);
+        let record = handling(&spec, HTTP, HandlingRecord::default()).unwrap();
+        assert_eq!(
+            record.passed,
+            PassthroughHeaders { x_forwarded_proto: true, ..PassthroughHeaders::default() }
+        );
+        let formatted: Vec<String> = record.allowed_cidrs.iter().map(ToString::to_string).collect();
+        assert_eq!(formatted, ["10.0.0.0/8", "fd00::1/128"]);
+        assert_eq!(handling(&ListenerSpec::default(), HTTP, record.clone()).unwrap(), record);
         let open = ListenerSpec { allowed_cidrs: Some(Cidrs::default()), ..ListenerSpec::default() };
-        assert!(handling(&open, ListenerProtocol::Udp, first).unwrap().allowed_cidrs.is_empty());
-        let wrong = Cidrs { cidrs: vec!["intranet".to_owned()] };
-        let wrong = ListenerSpec { allowed_cidrs: Some(wrong), ..ListenerSpec::default() };
-        let refused = handling(&wrong, HTTP, HandlingRecord::default()).unwrap_err().to_string();
-        assert!(refused.starts_with("allowed_cidrs: \"intranet\" is not accepted"), "{refused}");
+        assert!(handling(&open, ListenerProtocol::Udp, record).unwrap().allowed_cidrs.is_empty());
+        let invalid = Cidrs { cidrs: vec!["intranet".to_owned()] };
+        let invalid = ListenerSpec { allowed_cidrs: Some(invalid), ..ListenerSpec::default() };
+        let error = handling(&invalid, HTTP, HandlingRecord::default()).unwrap_err().to_string();
+        assert!(error.starts_with("allowed_cidrs: \"intranet\" is not accepted"), "{error}");
         assert!(handling(&spec, ListenerProtocol::Tcp, HandlingRecord::default()).is_err());
     }
 
     #[test]
-    fn only_cookies_of_applications_have_names() {
-        let wanted = |kind: SessionPersistenceType, name: &str| {
+    fn cookie_name_is_only_for_app_cookie() {
+        let validate = |kind: SessionPersistenceType, name: &str| {
             let spec = SessionPersistence { r#type: kind.into(), cookie_name: name.to_owned() };
             persistence(&spec, PoolProtocol::Http)
         };
         let cookie = "SID".to_owned();
         let expected = Some(PersistenceRecord::AppCookie { cookie });
-        assert_eq!(wanted(SessionPersistenceType::AppCookie, "SID").unwrap(), expected);
-        assert_eq!(wanted(SessionPersistenceType::None, "").unwrap(), None);
+        assert_eq!(validate(SessionPersistenceType::AppCookie, "SID").unwrap(), expected);
+        assert_eq!(validate(SessionPersistenceType::None, "").unwrap(), None);
         for (kind, name) in [
             (SessionPersistenceType::AppCookie, ""),
             (SessionPersistenceType::AppCookie, "a=b"),
             (SessionPersistenceType::HttpCookie, "SID"),
             (SessionPersistenceType::Unspecified, ""),
         ] {
-            assert!(wanted(kind, name).is_err(), "{kind:?} {name:?}");
+            assert!(validate(kind, name).is_err(), "{kind:?} {name:?}");
         }
         for (kind, is_accepted) in
             [(SessionPersistenceType::HttpCookie, false), (SessionPersistenceType::SourceIp, true)]

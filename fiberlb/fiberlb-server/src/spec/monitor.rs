@@ -7,34 +7,35 @@ use fiberlb_proto::v1::{HealthMonitorSpec, HealthMonitorType};
 use super::{Invalid, TEXT_BYTES_MAX, in_range, notes::notes, quoted, streams};
 use crate::{
     codes::Codes,
-    metadata::records::{CheckRecord, MonitorAbout, MonitorRecord, PoolProtocol},
+    metadata::records::{CheckRecord, MonitorCommon, MonitorRecord, PoolProtocol},
 };
 
 const INTERVAL_MS: RangeInclusive<u64> = 100..=3_600_000;
-const CHECKS: RangeInclusive<u32> = 1..=10;
+const THRESHOLD_RANGE: RangeInclusive<u32> = 1..=10;
 const PATH_BYTES_MAX: usize = 2_048;
-/// Octavia's, but for CONNECT: what follows its answer is no answer.
+/// Octavia's methods except CONNECT, which opens a tunnel instead of returning a normal response.
 const METHODS: [&str; 8] = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE", "TRACE"];
 
-/// A health monitor; `None`: members are not checked any more.
+/// Validates a health monitor spec and merges it into the current record. Returns `None` if the monitor is
+/// removed.
 pub(super) fn monitor(
     spec: &HealthMonitorSpec,
     protocol: PoolProtocol,
-    before: Option<MonitorRecord>,
+    current: Option<MonitorRecord>,
 ) -> Result<Option<MonitorRecord>, Invalid> {
     if spec.r#type == i32::from(HealthMonitorType::None) {
         return Ok(None);
     }
-    let before = before.unwrap_or_else(|| MonitorRecord {
+    let current = current.unwrap_or_else(|| MonitorRecord {
         interval_ms: 5_000,
         timeout_ms: spec.delay_ms.unwrap_or(5_000).min(2_000),
         rise: 2,
         fall: 3,
-        check: streams::usual_check(protocol),
-        about: MonitorAbout::default(),
+        check: streams::default_check(protocol),
+        common: MonitorCommon::default(),
     });
-    let interval_ms = in_range("delay_ms", spec.delay_ms.unwrap_or(before.interval_ms), INTERVAL_MS)?;
-    let timeout_ms = spec.timeout_ms.unwrap_or(before.timeout_ms);
+    let interval_ms = in_range("delay_ms", spec.delay_ms.unwrap_or(current.interval_ms), INTERVAL_MS)?;
+    let timeout_ms = spec.timeout_ms.unwrap_or(current.timeout_ms);
     if !(1..=interval_ms).contains(&timeout_ms) {
         let accepted = format!("1 to delay_ms, which is {interval_ms}");
         return Err(Invalid::new("timeout_ms", timeout_ms, accepted));
@@ -42,21 +43,21 @@ pub(super) fn monitor(
     Ok(Some(MonitorRecord {
         interval_ms,
         timeout_ms,
-        rise: in_range("max_retries", spec.max_retries.unwrap_or(before.rise), CHECKS)?,
-        fall: in_range("max_retries_down", spec.max_retries_down.unwrap_or(before.fall), CHECKS)?,
-        check: check(spec, protocol, before.check)?,
-        about: MonitorAbout {
-            id: before.about.id,
-            is_enabled: spec.admin_state_up.unwrap_or(before.about.is_enabled),
-            notes: notes(spec.notes.as_ref(), before.about.notes)?,
+        rise: in_range("max_retries", spec.max_retries.unwrap_or(current.rise), THRESHOLD_RANGE)?,
+        fall: in_range("max_retries_down", spec.max_retries_down.unwrap_or(current.fall), THRESHOLD_RANGE)?,
+        check: check_record(spec, protocol, current.check)?,
+        common: MonitorCommon {
+            id: current.common.id,
+            is_enabled: spec.admin_state_up.unwrap_or(current.common.is_enabled),
+            notes: notes(spec.notes.as_ref(), current.common.notes)?,
         },
     }))
 }
 
-fn check(
+fn check_record(
     spec: &HealthMonitorSpec,
     protocol: PoolProtocol,
-    before: CheckRecord,
+    current: CheckRecord,
 ) -> Result<CheckRecord, Invalid> {
     let accepted = match protocol {
         PoolProtocol::Udp => "NONE, TCP, HTTP, TLS_HELLO, HTTPS, UDP_CONNECT or GRPC",
@@ -64,14 +65,14 @@ fn check(
             "NONE, TCP, HTTP, TLS_HELLO, HTTPS or GRPC"
         }
     };
-    let plain = match HealthMonitorType::try_from(spec.r#type) {
-        Ok(HealthMonitorType::Unspecified) => match before {
-            CheckRecord::Http { .. } => return http(spec, before),
-            CheckRecord::Https { .. } => return http(spec, before).map(CheckRecord::secured),
-            plain => plain,
+    let non_http = match HealthMonitorType::try_from(spec.r#type) {
+        Ok(HealthMonitorType::Unspecified) => match current {
+            CheckRecord::Http { .. } => return http_check(spec, current),
+            CheckRecord::Https { .. } => return http_check(spec, current).map(CheckRecord::into_https),
+            non_http => non_http,
         },
-        Ok(HealthMonitorType::Http) => return http(spec, before),
-        Ok(HealthMonitorType::Https) => return http(spec, before).map(CheckRecord::secured),
+        Ok(HealthMonitorType::Http) => return http_check(spec, current),
+        Ok(HealthMonitorType::Https) => return http_check(spec, current).map(CheckRecord::into_https),
         Ok(HealthMonitorType::Tcp) => CheckRecord::Tcp,
         Ok(HealthMonitorType::TlsHello) => CheckRecord::TlsHello,
         Ok(HealthMonitorType::Grpc) => CheckRecord::Grpc,
@@ -80,18 +81,18 @@ fn check(
             return Err(Invalid::new("type", spec.r#type, accepted));
         }
     };
-    without_http(spec).map(|()| plain)
+    reject_http_fields(spec).map(|()| non_http)
 }
 
-/// What would do nothing is refused.
-fn without_http(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
-    let of_http = [
+/// Rejects the HTTP fields, which other monitor types would ignore.
+fn reject_http_fields(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
+    let http_fields = [
         ("http_method", &spec.http_method),
         ("url_path", &spec.url_path),
         ("expected_codes", &spec.expected_codes),
         ("domain_name", &spec.domain_name),
     ];
-    for (field, value) in of_http {
+    for (field, value) in http_fields {
         if let Some(found) = value {
             return Err(Invalid::new(field, quoted(found), "nothing, unless the type is HTTP or HTTPS"));
         }
@@ -99,21 +100,23 @@ fn without_http(spec: &HealthMonitorSpec) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn http(spec: &HealthMonitorSpec, before: CheckRecord) -> Result<CheckRecord, Invalid> {
-    let (method, path, codes, host) = match before {
+fn http_check(spec: &HealthMonitorSpec, current: CheckRecord) -> Result<CheckRecord, Invalid> {
+    let (method, path, codes, host) = match current {
         CheckRecord::Http { method, path, codes, host }
         | CheckRecord::Https { method, path, codes, host } => (method, path, codes, host),
         _ => ("GET".to_owned(), "/".to_owned(), "200".to_owned(), None),
     };
-    let told =
-        |field, wanted: &Option<String>, before, is_good: fn(&str) -> bool, accepted: &str| match wanted {
-            Some(wanted) if is_good(wanted) => Ok(wanted.clone()),
-            Some(wanted) => Err(Invalid::new(field, quoted(wanted), accepted)),
-            None => Ok(before),
+    let validate =
+        |field, requested: &Option<String>, current, is_valid: fn(&str) -> bool, accepted: &str| {
+            match requested {
+                Some(requested) if is_valid(requested) => Ok(requested.clone()),
+                Some(requested) => Err(Invalid::new(field, quoted(requested), accepted)),
+                None => Ok(current),
+            }
         };
     let is_method = |method: &str| METHODS.contains(&method);
     let is_codes = |codes: &str| codes.len() <= TEXT_BYTES_MAX && codes.parse::<Codes>().is_ok();
-    let host = told(
+    let host = validate(
         "domain_name",
         &spec.domain_name,
         host.unwrap_or_default(),
@@ -121,15 +124,15 @@ fn http(spec: &HealthMonitorSpec, before: CheckRecord) -> Result<CheckRecord, In
         "a host name, such as www.example.org",
     )?;
     Ok(CheckRecord::Http {
-        method: told("http_method", &spec.http_method, method, is_method, &METHODS.join(", "))?,
-        path: told(
+        method: validate("http_method", &spec.http_method, method, is_method, &METHODS.join(", "))?,
+        path: validate(
             "url_path",
             &spec.url_path,
             path,
             is_path,
             "a percent-encoded path starting with /, such as /health?full",
         )?,
-        codes: told(
+        codes: validate(
             "expected_codes",
             &spec.expected_codes,
             codes,
@@ -140,7 +143,7 @@ fn http(spec: &HealthMonitorSpec, before: CheckRecord) -> Result<CheckRecord, In
     })
 }
 
-/// It is written into requests as it is.
+/// The path is copied into health check requests unescaped.
 fn is_path(text: &str) -> bool {
     text.len() <= PATH_BYTES_MAX
         && text.starts_with('/')

@@ -1,36 +1,37 @@
-//! Notes, as people ask for them.
+//! Validates tags and key-value notes.
 
 use fiberlb_proto::v1::{self, Note};
 
-use super::{Invalid, text};
+use super::{Invalid, validate_text};
 use crate::metadata::notes::Notes;
 
 const TAGS_MAX: usize = 250;
-const OTHERS_MAX: usize = 16;
+const NOTES_MAX: usize = 16;
 
-/// The notes of something, which had those of `before`.
-pub(super) fn notes(wanted: Option<&v1::Notes>, before: Notes) -> Result<Notes, Invalid> {
-    let Some(wanted) = wanted else { return Ok(before) };
-    let mut notes = before;
-    if let Some(v1::Tags { tags }) = &wanted.tags {
+/// Merges the requested notes into the current ones. Tags are replaced as a whole, and an empty value removes
+/// its note.
+pub(super) fn notes(requested: Option<&v1::Notes>, current: Notes) -> Result<Notes, Invalid> {
+    let Some(requested) = requested else { return Ok(current) };
+    let mut notes = current;
+    if let Some(v1::Tags { tags }) = &requested.tags {
         if tags.len() > TAGS_MAX {
             let found = format!("a list of {}", tags.len());
             return Err(Invalid::new("tags", found, format!("at most {TAGS_MAX}")));
         }
-        let tag = |tag: &String| text("tags", Some(tag), String::new());
+        let tag = |tag: &String| validate_text("tags", Some(tag), String::new());
         notes.tags = tags.iter().map(tag).collect::<Result<_, _>>()?;
     }
-    for Note { name, value } in &wanted.others {
-        let (name, value) =
-            (text("notes", Some(name), String::new())?, text(name, Some(value), String::new())?);
+    for Note { name, value } in &requested.others {
+        let name = validate_text("notes", Some(name), String::new())?;
+        let value = validate_text(&name, Some(value), String::new())?;
         match value.is_empty() {
             true => drop(notes.others.remove(&name)),
             false => drop(notes.others.insert(name, value)),
         }
     }
     match notes.others.len() {
-        ..=OTHERS_MAX => Ok(notes),
-        found => Err(Invalid::new("notes", found, format!("at most {OTHERS_MAX}"))),
+        ..=NOTES_MAX => Ok(notes),
+        found => Err(Invalid::new("notes", found, format!("at most {NOTES_MAX}"))),
     }
 }
 
@@ -44,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_told_stays_and_what_is_empty_goes() {
+    fn omitted_notes_are_kept_and_empty_ones_removed() {
         let tags = v1::Tags { tags: vec!["b".to_owned(), "a".to_owned(), "b".to_owned()] };
         let first = v1::Notes { tags: Some(tags), ..note("vip_subnet_id", "x") };
         let first = notes(Some(&first), Notes::default()).unwrap();

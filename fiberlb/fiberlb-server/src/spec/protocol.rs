@@ -2,22 +2,22 @@
 
 use fiberlb_proto::v1;
 
-use super::{Invalid, fixed};
+use super::{Invalid, ensure_unchanged};
 use crate::metadata::records::PoolProtocol;
 
-/// What the members of a pool speak. That stays as it was when the pool was created.
-pub(super) fn of_pool(wanted: i32, before: Option<PoolProtocol>) -> Result<PoolProtocol, Invalid> {
-    let wanted = match v1::PoolProtocol::try_from(wanted) {
+/// Validates a pool's protocol, which cannot change after creation.
+pub(super) fn pool_protocol(requested: i32, current: Option<PoolProtocol>) -> Result<PoolProtocol, Invalid> {
+    let requested = match v1::PoolProtocol::try_from(requested) {
         Ok(v1::PoolProtocol::Unspecified) => None,
         Ok(v1::PoolProtocol::Http) => Some(PoolProtocol::Http),
         Ok(v1::PoolProtocol::H2) => Some(PoolProtocol::H2),
         Ok(v1::PoolProtocol::Tcp) => Some(PoolProtocol::Tcp),
         Ok(v1::PoolProtocol::Udp) => Some(PoolProtocol::Udp),
-        Err(_unknown) => return Err(Invalid::new("protocol", wanted, "HTTP, H2, TCP or UDP")),
+        Err(_unknown) => return Err(Invalid::new("protocol", requested, "HTTP, H2, TCP or UDP")),
     };
-    match before {
-        Some(before) => fixed("protocol", wanted, before).map(|()| before),
-        None => Ok(wanted.unwrap_or(PoolProtocol::Http)),
+    match current {
+        Some(current) => ensure_unchanged("protocol", requested, current).map(|()| current),
+        None => Ok(requested.unwrap_or(PoolProtocol::Http)),
     }
 }
 
@@ -26,11 +26,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protocol_of_a_pool_stays() {
-        let [http, h2] = [v1::PoolProtocol::Http, v1::PoolProtocol::H2].map(i32::from);
-        assert_eq!(of_pool(0, None), Ok(PoolProtocol::Http));
-        assert_eq!(of_pool(h2, None), Ok(PoolProtocol::H2));
-        assert_eq!(of_pool(0, Some(PoolProtocol::H2)), Ok(PoolProtocol::H2));
-        assert!(of_pool(http, Some(PoolProtocol::H2)).is_err() && of_pool(7, None).is_err());
+    fn pool_protocol_is_immutable() {
+        let http = i32::from(v1::PoolProtocol::Http);
+        let h2 = i32::from(v1::PoolProtocol::H2);
+        assert_eq!(pool_protocol(0, None), Ok(PoolProtocol::Http));
+        assert_eq!(pool_protocol(h2, None), Ok(PoolProtocol::H2));
+        assert_eq!(pool_protocol(0, Some(PoolProtocol::H2)), Ok(PoolProtocol::H2));
+        assert!(pool_protocol(http, Some(PoolProtocol::H2)).is_err() && pool_protocol(7, None).is_err());
     }
 }

@@ -26,31 +26,34 @@ const RESERVED: [&str; 8] = [
 /// Merges a specification into the existing rewrite.
 pub(super) fn rewrite(
     spec: Option<&Rewrite>,
-    clears: bool,
-    before: RewriteRecord,
+    should_clear: bool,
+    current: RewriteRecord,
 ) -> Result<RewriteRecord, Invalid> {
-    let before = if clears { RewriteRecord::default() } else { before };
-    let Some(spec) = spec else { return Ok(before) };
+    let current = if should_clear { RewriteRecord::default() } else { current };
+    let Some(spec) = spec else { return Ok(current) };
     Ok(RewriteRecord {
-        request_headers: rules("request_headers", &spec.request_headers, &before.request_headers)?,
-        response_headers: rules("response_headers", &spec.response_headers, &before.response_headers)?,
-        strip_path_prefix: spec.strip_path_prefix.as_deref().map_or(Ok(before.strip_path_prefix), prefix)?,
+        request_headers: merge_rules("request_headers", &spec.request_headers, &current.request_headers)?,
+        response_headers: merge_rules("response_headers", &spec.response_headers, &current.response_headers)?,
+        strip_path_prefix: spec
+            .strip_path_prefix
+            .as_deref()
+            .map_or(Ok(current.strip_path_prefix), validate_prefix)?,
     })
 }
 
-fn rules(
+fn merge_rules(
     field: &str,
     specs: &[HeaderRule],
-    before: &[HeaderRuleRecord],
+    current: &[HeaderRuleRecord],
 ) -> Result<Vec<HeaderRuleRecord>, Invalid> {
-    let mut new: Vec<HeaderRuleRecord> = Vec::new();
+    let mut new_rules: Vec<HeaderRuleRecord> = Vec::new();
     for spec in specs.iter().take(RULES_MAX + 1) {
-        if new.iter().any(|rule| is_same_header(rule.name.as_bytes(), &spec.name)) {
+        if new_rules.iter().any(|rule| is_same_header(rule.name.as_bytes(), &spec.name)) {
             return Err(Invalid::new(field, quoted(&spec.name), "one rule per header"));
         }
-        new.push(rule(field, spec)?);
+        new_rules.push(validate_rule(field, spec)?);
     }
-    let rules = override_rules(before, &new);
+    let rules = override_rules(current, &new_rules);
     let bytes: usize =
         rules.iter().map(|rule| rule.name.len() + rule.value.as_ref().map_or(0, String::len)).sum();
     if rules.len() > RULES_MAX || bytes > TOTAL_BYTES_MAX {
@@ -63,7 +66,7 @@ fn rules(
     Ok(rules)
 }
 
-fn rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result<HeaderRuleRecord, Invalid> {
+fn validate_rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result<HeaderRuleRecord, Invalid> {
     if name.len() > TEXT_BYTES_MAX || !is_token(name) {
         return Err(Invalid::new(field, quoted(name), "a header name, such as X-Frame-Options"));
     }
@@ -87,7 +90,7 @@ fn rule(field: &str, HeaderRule { name, value }: &HeaderRule) -> Result<HeaderRu
     Ok(HeaderRuleRecord { name: name.clone(), value: value.map(str::to_owned) })
 }
 
-fn prefix(text: &str) -> Result<String, Invalid> {
+fn validate_prefix(text: &str) -> Result<String, Invalid> {
     let is_path =
         text.starts_with('/') && text.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#".contains(&byte));
     match text.is_empty() || (is_path && text.len() <= TEXT_BYTES_MAX) {

@@ -9,15 +9,18 @@ use crate::{
     plan::examples,
 };
 
-/// A load balancer at this address with a listener of HTTP, and one of metrics at port 8088, whose id is returned.
-pub(super) fn wanted(address: Option<&str>) -> (DesiredState, Uuid) {
-    let [balancer, metrics, web] = [0; 3].map(|_| Uuid::now_v7());
-    let mut wanted = DesiredState { version: Version(7), ..DesiredState::default() };
+/// A load balancer with an HTTP listener and a metrics listener on port 8088. Also returns the metrics
+/// listener's ID.
+pub(super) fn example_state(address: Option<&str>) -> (DesiredState, Uuid) {
+    let balancer = Uuid::now_v7();
+    let metrics = Uuid::now_v7();
+    let web = Uuid::now_v7();
+    let mut desired = DesiredState { version: Version(7), ..DesiredState::default() };
     let address = address.map(|address| address.parse().unwrap());
-    wanted.balancers.insert(balancer, BalancerRecord { address, ..examples::balancer() });
+    desired.balancers.insert(balancer, BalancerRecord { address, ..examples::balancer() });
     let protocol = ListenerProtocol::Prometheus;
     let listener = ListenerRecord { protocol, ..examples::listener(balancer, 8088, None) };
-    wanted.listeners.insert(metrics, listener);
-    wanted.listeners.insert(web, examples::listener(balancer, 80, None));
-    (wanted, metrics)
+    desired.listeners.insert(metrics, listener);
+    desired.listeners.insert(web, examples::listener(balancer, 80, None));
+    (desired, metrics)
 }

@@ -7,84 +7,85 @@ use std::{
 
 use uuid::Uuid;
 
-use super::{StatsRecord, part};
+use super::{StatsRecord, shard_of};
 use crate::workers::Sums;
 
-/// Most listeners in a record: it has room for more than these.
+/// The maximum number of listeners per record, which keeps it below the store's size limit.
 const LISTENERS_MAX: usize = 2_000;
 
-/// What has passed, by the listeners.
-pub(super) type Passed = BTreeMap<Uuid, Sums>;
+/// Counters by listener ID.
+pub(super) type ListenerSums = BTreeMap<Uuid, Sums>;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// What the counters have said last.
-    seen: Passed,
-    /// What is to be added to the records.
-    due: Passed,
+    /// The latest sample of the counters.
+    last_sample: ListenerSums,
+    /// The deltas that have not been written to the records yet.
+    pending: ListenerSums,
 }
 
 impl Ledger {
-    /// Takes note of what the counters say now.
-    pub(super) fn look(&mut self, now: Passed) {
-        let seen = mem::replace(&mut self.seen, now);
-        for (id, sums) in &self.seen {
-            let before = seen.get(id).copied().unwrap_or_default();
-            if *sums != before {
-                add(&mut self.due, *id, sums.since(before));
+    /// Records a new sample of the counters.
+    pub(super) fn observe(&mut self, sample: ListenerSums) {
+        let previous_sample = mem::replace(&mut self.last_sample, sample);
+        for (id, sums) in &self.last_sample {
+            let previous = previous_sample.get(id).copied().unwrap_or_default();
+            if *sums != previous {
+                add(&mut self.pending, *id, sums.delta_since(previous));
             }
         }
-        // Where nobody is served any more, nobody is inside for long.
-        for (id, before) in seen {
-            if before.connections_open > 0 && !self.seen.contains_key(&id) {
-                self.leave(id);
+        // A listener that is no longer served will soon have no open connections.
+        for (id, previous) in previous_sample {
+            if previous.connections_open > 0 && !self.last_sample.contains_key(&id) {
+                self.clear_open_connections(id);
             }
         }
     }
 
-    /// Nobody is inside any more, whatever the record says.
-    pub(super) fn leave(&mut self, listener: Uuid) {
-        add(&mut self.due, listener, Sums::default());
+    /// Schedules a write that sets the listener's open connections to 0.
+    pub(super) fn clear_open_connections(&mut self, listener: Uuid) {
+        add(&mut self.pending, listener, Sums::default());
     }
 
-    pub(super) fn is_due(&self) -> bool {
-        !self.due.is_empty()
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
     }
 
-    /// The parts whose records are to be written next.
-    pub(super) fn parts(&self) -> BTreeSet<u8> {
-        self.due.keys().copied().map(part).collect()
+    /// The shards that have pending deltas.
+    pub(super) fn dirty_shards(&self) -> BTreeSet<u8> {
+        self.pending.keys().copied().map(shard_of).collect()
     }
 
-    /// What is to be written now.
-    pub(super) fn take(&mut self) -> Passed {
-        mem::take(&mut self.due)
+    /// Takes the pending deltas in order to write them.
+    pub(super) fn take(&mut self) -> ListenerSums {
+        mem::take(&mut self.pending)
     }
 
-    /// It was not written, and is due with what has passed meanwhile.
-    pub(super) fn give_back(&mut self, taken: Passed) {
-        for (id, later) in mem::replace(&mut self.due, taken) {
-            add(&mut self.due, id, later);
+    /// Puts back deltas that could not be written, merging them with newer ones.
+    pub(super) fn restore(&mut self, deltas: ListenerSums) {
+        for (id, newer) in mem::replace(&mut self.pending, deltas) {
+            add(&mut self.pending, id, newer);
         }
     }
 }
 
-fn add(passed: &mut Passed, listener: Uuid, more: Sums) {
-    let sums = passed.entry(listener).or_default();
-    *sums = sums.after(more);
+fn add(deltas: &mut ListenerSums, listener: Uuid, delta: Sums) {
+    let sums = deltas.entry(listener).or_default();
+    *sums = sums.with_delta(delta);
 }
 
 impl StatsRecord {
-    /// Adds what has passed at the listeners of a part. Who does not speak for the machine any more leaves it to the next process how many
-    /// connections are open.
-    pub(super) fn add(&mut self, own: u8, passed: &Passed, speaks: bool) {
-        for (id, more) in passed.iter().filter(|(id, _)| part(**id) == own) {
+    /// Adds the deltas of the listeners in `shard`. A process that has been taken over leaves the number of
+    /// open connections to its successor.
+    pub(super) fn add(&mut self, shard: u8, deltas: &ListenerSums, is_current_process: bool) {
+        for (id, delta) in deltas.iter().filter(|(id, _)| shard_of(**id) == shard) {
             if self.listeners.len() >= LISTENERS_MAX && !self.listeners.contains_key(id) {
                 continue;
             }
             let sums = self.listeners.entry(*id).or_default();
-            let connections_open = if speaks { more.connections_open } else { sums.connections_open };
-            *sums = sums.after(Sums { connections_open, ..*more });
+            let connections_open =
+                if is_current_process { delta.connections_open } else { sums.connections_open };
+            *sums = sums.with_delta(Sums { connections_open, ..*delta });
         }
     }
 }
@@ -93,45 +94,47 @@ impl StatsRecord {
 mod tests {
     use super::*;
 
-    fn passed(id: Uuid, connections: u64, connections_open: u64) -> Passed {
+    fn counts(id: Uuid, connections: u64, connections_open: u64) -> ListenerSums {
         [(id, Sums { connections, connections_open, ..Sums::default() })].into()
     }
 
     #[test]
-    fn what_has_passed_is_due_once() {
-        let (id, mut ledger) = (Uuid::now_v7(), Ledger::default());
-        ledger.look(passed(id, 3, 1));
-        ledger.look(passed(id, 5, 0));
-        assert_eq!(ledger.parts(), [part(id)].into());
-        assert_eq!(ledger.take(), passed(id, 5, 0));
-        ledger.look(passed(id, 5, 0));
-        assert!(!ledger.is_due());
-        // It is turned off with somebody inside, and on again.
-        ledger.look(passed(id, 6, 1));
-        ledger.look(Passed::new());
-        ledger.look(passed(id, 2, 2));
-        assert_eq!(ledger.take(), passed(id, 3, 2));
+    fn deltas_are_taken_once() {
+        let id = Uuid::now_v7();
+        let mut ledger = Ledger::default();
+        ledger.observe(counts(id, 3, 1));
+        ledger.observe(counts(id, 5, 0));
+        assert_eq!(ledger.dirty_shards(), [shard_of(id)].into());
+        assert_eq!(ledger.take(), counts(id, 5, 0));
+        ledger.observe(counts(id, 5, 0));
+        assert!(!ledger.has_pending());
+        // The listener is disabled with an open connection, and enabled again.
+        ledger.observe(counts(id, 6, 1));
+        ledger.observe(ListenerSums::new());
+        ledger.observe(counts(id, 2, 2));
+        assert_eq!(ledger.take(), counts(id, 3, 2));
     }
 
     #[test]
-    fn what_was_not_written_is_due_again() {
-        let (id, mut ledger) = (Uuid::now_v7(), Ledger::default());
-        ledger.look(passed(id, 3, 1));
-        let taken = ledger.take();
-        ledger.look(passed(id, 4, 2));
-        ledger.give_back(taken);
-        assert_eq!(ledger.take(), passed(id, 4, 2));
+    fn restored_deltas_merge_with_newer_ones() {
+        let id = Uuid::now_v7();
+        let mut ledger = Ledger::default();
+        ledger.observe(counts(id, 3, 1));
+        let deltas = ledger.take();
+        ledger.observe(counts(id, 4, 2));
+        ledger.restore(deltas);
+        assert_eq!(ledger.take(), counts(id, 4, 2));
     }
 
     #[test]
-    fn record_takes_what_belongs_to_it_and_has_an_end() {
+    fn record_accepts_only_its_shard_up_to_limit() {
         let mut record = StatsRecord::default();
         let id = Uuid::now_v7();
-        record.add(part(id), &passed(id, 3, 1), true);
-        record.add(part(id), &passed(id, 2, 0), false);
-        assert_eq!(record.listeners, passed(id, 5, 1));
-        record.add((part(id) + 1) % super::super::PARTS, &passed(id, 1, 0), true);
-        assert_eq!(record.listeners, passed(id, 5, 1));
+        record.add(shard_of(id), &counts(id, 3, 1), true);
+        record.add(shard_of(id), &counts(id, 2, 0), false);
+        assert_eq!(record.listeners, counts(id, 5, 1));
+        record.add((shard_of(id) + 1) % super::super::SHARDS, &counts(id, 1, 0), true);
+        assert_eq!(record.listeners, counts(id, 5, 1));
         let others = (1..=3_000).map(|number| (Uuid::from_u128(number << 8), Sums::default()));
         record.add(0, &others.collect(), true);
         assert!(record.listeners.len() <= LISTENERS_MAX);

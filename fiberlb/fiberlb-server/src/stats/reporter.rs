@@ -1,7 +1,8 @@
 //! The reporter, which adds this node's counters to its records.
 //!
-//! A record is read once and then only written, under a compare of its version: at a takeover, the old process still counts the clients that
-//! stay with it, and both add to the same records. A commit of unknown outcome is sent again, and counts once.
+//! Each record is read once and then updated by compare-and-swap, because during a takeover the old process
+//! still counts its draining connections in the same records. A commit with an unknown outcome is resent with
+//! the same idempotency ID, so it applies once.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,142 +14,144 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    PARTS, StatsRecord,
-    ledger::{Ledger, Passed},
+    SHARDS, StatsRecord,
+    ledger::{Ledger, ListenerSums},
 };
 use crate::{
     metadata::{ServiceStore, keys},
     workers::Scoreboard,
 };
 
-/// Between two looks at the counters. What is new after a quiet time is written at once.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Between two writes. Octavia's own load balancers tell as often what they have counted.
-const PAUSE: Duration = Duration::from_secs(10);
-/// With thousands of listeners, it takes longer until a machine writes again: all others get what it writes.
+/// How often the counters are sampled. The first change after an idle period is written immediately.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum time between writes. Octavia's own load balancers report at the same interval.
+const WRITE_INTERVAL: Duration = Duration::from_secs(10);
+/// Slows down the writes of a node with thousands of listeners, because every other node receives them.
 const BYTES_PER_S_MAX: usize = 20_000;
-/// The process is ending then.
-const LAST_WRITE_AT_MOST: Duration = Duration::from_secs(3);
+/// The timeout of the write during shutdown.
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A record as the store has it.
+/// A shard's record with its stored version.
 #[derive(Debug, Clone, Default)]
-struct Page {
+struct StoredShard {
     version: Version,
     record: StatsRecord,
 }
 
-/// A commit that may have happened.
+/// A commit whose outcome is not known yet.
 #[derive(Debug)]
-struct Sent {
+struct PendingCommit {
     commit: Commit,
-    /// What the records are then, but for their versions.
-    pages: BTreeMap<u8, Page>,
-    /// What was added to them.
-    passed: Passed,
+    /// The records as they will be after the commit, except for their versions.
+    shards: BTreeMap<u8, StoredShard>,
+    /// The deltas that the commit adds.
+    deltas: ListenerSums,
 }
 
 #[derive(Debug)]
 struct Reporter {
-    machine: String,
-    board: Scoreboard,
+    node: String,
+    scoreboard: Scoreboard,
     store: ServiceStore,
     takeover: Takeover,
     ledger: Ledger,
-    /// What is known of the machine's records, by their parts.
-    pages: BTreeMap<u8, Page>,
-    sent: Option<Sent>,
+    /// The last known state of the node's records, by shard.
+    shards: BTreeMap<u8, StoredShard>,
+    unconfirmed: Option<PendingCommit>,
 }
 
-/// Keeps the records of the machine of this name, until its last client is gone.
-pub(crate) fn tell(machine: &str, board: &Scoreboard, store: &ServiceStore, context: &Context) {
-    let reporter = Reporter::new(machine, board.clone(), store.clone(), context.takeover.clone());
+/// Spawns the task that updates the statistics records of `node` until its connections have drained.
+pub(crate) fn spawn_reporter(node: &str, scoreboard: &Scoreboard, store: &ServiceStore, context: &Context) {
+    let reporter = Reporter::new(node, scoreboard.clone(), store.clone(), context.takeover.clone());
     context.tasks.spawn("statistics", reporter.run(context.tasks.shutdown()));
 }
 
 impl Reporter {
-    fn new(machine: &str, board: Scoreboard, store: ServiceStore, takeover: Takeover) -> Self {
-        let (machine, ledger) = (machine.to_owned(), Ledger::default());
-        Self { machine, board, store, takeover, ledger, pages: BTreeMap::new(), sent: None }
+    fn new(node: &str, scoreboard: Scoreboard, store: ServiceStore, takeover: Takeover) -> Self {
+        let node = node.to_owned();
+        let ledger = Ledger::default();
+        Self { node, scoreboard, store, takeover, ledger, shards: BTreeMap::new(), unconfirmed: None }
     }
 
-    async fn run(mut self, stopping: CancellationToken) {
-        if stopping.run_until_cancelled(self.begin()).await.is_none() {
+    async fn run(mut self, shutdown: CancellationToken) {
+        if shutdown.run_until_cancelled(self.load()).await.is_none() {
             return;
         }
-        let (mut looks, mut next) = (interval(LOOK_EVERY), Instant::now());
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        while stopping.run_until_cancelled(looks.tick()).await.is_some() {
-            self.ledger.look(self.board.sums());
-            if Instant::now() >= next && (self.ledger.is_due() || self.sent.is_some()) {
+        let mut ticks = interval(SAMPLE_INTERVAL);
+        let mut next_write_at = Instant::now();
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        while shutdown.run_until_cancelled(ticks.tick()).await.is_some() {
+            self.ledger.observe(self.scoreboard.sums());
+            if Instant::now() >= next_write_at && (self.ledger.has_pending() || self.unconfirmed.is_some()) {
                 let bytes = self.write().await.unwrap_or_else(|error| {
                     tracing::warn!(error = %chain(&error), "could not save statistics");
                     0
                 });
-                next = Instant::now() + pause(bytes);
+                next_write_at = Instant::now() + write_delay(bytes);
             }
         }
-        self.ledger.look(self.board.sums());
-        let last = async {
-            if self.sent.is_some() {
+        self.ledger.observe(self.scoreboard.sums());
+        let final_write = async {
+            if self.unconfirmed.is_some() {
                 self.write().await?;
             }
             self.write().await
         };
-        if !matches!(timeout(LAST_WRITE_AT_MOST, last).await, Ok(Ok(_))) {
+        if !matches!(timeout(FINAL_WRITE_TIMEOUT, final_write).await, Ok(Ok(_))) {
             tracing::warn!("could not save the final statistics");
         }
     }
 
-    /// Waits until nobody else speaks for the machine, and reads what it has counted so far.
-    async fn begin(&mut self) {
+    /// Waits until the previous process has handed over, and loads the node's records.
+    async fn load(&mut self) {
         self.store.opened().await;
-        self.takeover.alone().await;
+        self.takeover.control_acquired().await;
         while let Err(error) = self.read_all().await {
             tracing::warn!(error = %chain(&error), "could not load earlier statistics");
-            sleep(PAUSE).await;
+            sleep(WRITE_INTERVAL).await;
         }
-        // Whoever was inside went with the process.
-        let records = self.pages.values().flat_map(|page| &page.record.listeners);
-        let inside = records.filter(|(_, sums)| sums.connections_open > 0).map(|(id, _)| *id);
-        inside.for_each(|id| self.ledger.leave(id));
+        // Any connections recorded as open belonged to the previous process.
+        let records = self.shards.values().flat_map(|stored| &stored.record.listeners);
+        let stale = records.filter(|(_, sums)| sums.connections_open > 0).map(|(id, _)| *id);
+        stale.for_each(|id| self.ledger.clear_open_connections(id));
     }
 
     async fn read_all(&mut self) -> Result<(), StoreError> {
-        for part in 0..PARTS {
-            let key = keys::stats(part, &self.machine);
-            let found = self.store.get(&key, Version::ABSENT).await?;
-            let page = match found {
-                Some(found) => Page { version: found.version, record: found.decode()? },
-                None => Page::default(),
+        for shard in 0..SHARDS {
+            let key = keys::stats(shard, &self.node);
+            let entry = self.store.get(&key, Version::ABSENT).await?;
+            let stored = match entry {
+                Some(entry) => StoredShard { version: entry.version, record: entry.decode()? },
+                None => StoredShard::default(),
             };
-            self.pages.insert(part, page);
+            self.shards.insert(shard, stored);
         }
         Ok(())
     }
 
-    /// Writes what is due, or sends again what may have been written; returns how many bytes that were.
+    /// Writes the pending deltas, or resends an unconfirmed commit. Returns the number of bytes written.
     async fn write(&mut self) -> Result<usize, StoreError> {
-        let Sent { commit, mut pages, passed } = match self.sent.take() {
-            Some(sent) => sent,
-            None => self.transaction()?,
+        let PendingCommit { commit, mut shards, deltas } = match self.unconfirmed.take() {
+            Some(unconfirmed) => unconfirmed,
+            None => self.prepare_commit()?,
         };
         if commit.writes.is_empty() {
             return Ok(0);
         }
         match self.store.commit(commit.clone()).await {
             Ok(version) => {
-                pages.values_mut().for_each(|page| page.version = version);
-                self.pages.append(&mut pages);
-                Ok(commit.writes.iter().map(bytes).sum())
+                shards.values_mut().for_each(|stored| stored.version = version);
+                self.shards.append(&mut shards);
+                Ok(commit.writes.iter().map(value_bytes).sum())
             }
             Err(error) if error.may_have_happened() => {
-                self.sent = Some(Sent { commit, pages, passed });
+                self.unconfirmed = Some(PendingCommit { commit, shards, deltas });
                 Err(error)
             }
             Err(error) => {
-                self.ledger.give_back(passed);
+                self.ledger.restore(deltas);
                 if matches!(error, StoreError::Conflict(_)) {
-                    // The old process has added something.
+                    // The old process has updated the records.
                     self.read_all().await?;
                 }
                 Err(error)
@@ -156,36 +159,38 @@ impl Reporter {
         }
     }
 
-    /// The next commit.
-    fn transaction(&mut self) -> Result<Sent, StoreError> {
-        let speaks = !self.takeover.is_followed();
-        let (parts, passed) = (self.ledger.parts(), self.ledger.take());
+    /// Builds a commit from the pending deltas.
+    fn prepare_commit(&mut self) -> Result<PendingCommit, StoreError> {
+        let is_current_process = !self.takeover.is_superseded();
+        let dirty_shards = self.ledger.dirty_shards();
+        let deltas = self.ledger.take();
         let mut commit = Commit { idempotency_id: Some(IdempotencyId::random()), ..Commit::default() };
-        let (mut pages, exposed) = (BTreeMap::new(), self.board.exposed());
-        for part in parts {
-            let mut page = self.pages.get(&part).cloned().unwrap_or_default();
-            page.record.add(part, &passed, speaks);
-            page.record.listeners.retain(|id, _| !exposed.borrow().is_gone(*id, page.version));
-            let key = keys::stats(part, &self.machine);
-            commit.compares.push(Compare { key: key.clone(), version: page.version });
-            commit.writes.push(Write::Put { key, value: encode(&page.record)? });
-            pages.insert(part, page);
+        let mut shards = BTreeMap::new();
+        let exports = self.scoreboard.subscribe_exports();
+        for shard in dirty_shards {
+            let mut stored = self.shards.get(&shard).cloned().unwrap_or_default();
+            stored.record.add(shard, &deltas, is_current_process);
+            stored.record.listeners.retain(|id, _| !exports.borrow().is_deleted(*id, stored.version));
+            let key = keys::stats(shard, &self.node);
+            commit.compares.push(Compare { key: key.clone(), version: stored.version });
+            commit.writes.push(Write::Put { key, value: encode(&stored.record)? });
+            shards.insert(shard, stored);
         }
-        Ok(Sent { commit, pages, passed })
+        Ok(PendingCommit { commit, shards, deltas })
     }
 }
 
-fn bytes(write: &Write) -> usize {
+fn value_bytes(write: &Write) -> usize {
     match write {
         Write::Put { value, .. } => value.len(),
         Write::Delete { .. } => 0,
     }
 }
 
-/// How long a machine writes nothing after so many bytes.
-fn pause(bytes: usize) -> Duration {
+/// The delay before the next write, after writing `bytes`.
+fn write_delay(bytes: usize) -> Duration {
     let seconds = u64::try_from(bytes / BYTES_PER_S_MAX).unwrap_or(u64::MAX);
-    PAUSE.max(Duration::from_secs(seconds))
+    WRITE_INTERVAL.max(Duration::from_secs(seconds))
 }
 
 #[cfg(test)]
@@ -198,58 +203,59 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::{machines::Machines, metadata::NAMESPACE};
+    use crate::{machines::NodeCache, metadata::NAMESPACE};
 
     const TIMEOUT: Duration = Duration::from_secs(20);
 
-    /// A process on a machine, at whose listener so many clients have connected.
-    async fn process(machine: &str, store: &ServiceStore, listener: Uuid, clients: u64) -> Reporter {
-        let board = Scoreboard::default();
-        let (_, counters) = board.listener(listener, 0);
+    /// Simulates a process on `node` whose listener has accepted `clients` connections.
+    async fn start_process(node: &str, store: &ServiceStore, listener: Uuid, clients: u64) -> Reporter {
+        let scoreboard = Scoreboard::default();
+        let (_, counters) = scoreboard.listener(listener, 0);
         counters.connections.add(clients);
-        let mut reporter = Reporter::new(machine, board, store.clone(), Takeover::default());
-        reporter.begin().await;
-        reporter.ledger.look(reporter.board.sums());
+        let mut reporter = Reporter::new(node, scoreboard, store.clone(), Takeover::default());
+        reporter.load().await;
+        reporter.ledger.observe(reporter.scoreboard.sums());
         reporter
     }
 
-    async fn until(machines: &Machines, listener: Uuid, clients: u64) {
-        let looks = async {
+    async fn wait_for_total(nodes: &NodeCache, listener: Uuid, clients: u64) {
+        let poll = async {
             let listeners = [listener].into();
-            while machines.sums(&listeners).await.unwrap()[&listener].connections != clients {
+            while nodes.traffic_totals(&listeners).await.unwrap()[&listener].connections != clients {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(TIMEOUT, looks).await.unwrap();
+        timeout(TIMEOUT, poll).await.unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn what_has_passed_outlives_processes_and_adds_up() {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+    async fn totals_accumulate_across_nodes_and_restarts() {
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
-        let (machines, listener) = (Machines::follow(&store, Verdicts::on(&[])), Uuid::now_v7());
-        // The first machine is started again.
-        for (machine, clients) in [("host-1", 3), ("host-2", 4), ("host-1", 5)] {
-            let mut reporter = process(machine, &store, listener, clients).await;
+        let nodes = NodeCache::start(&store, Verdicts::on(&[]));
+        let listener = Uuid::now_v7();
+        // `host-1` appears twice, to simulate a restart.
+        for (node, clients) in [("host-1", 3), ("host-2", 4), ("host-1", 5)] {
+            let mut reporter = start_process(node, &store, listener, clients).await;
             assert!(reporter.write().await.unwrap() > 0);
-            reporter.ledger.look(reporter.board.sums());
-            assert_eq!(reporter.write().await.unwrap(), 0, "nothing has passed since");
+            reporter.ledger.observe(reporter.scoreboard.sums());
+            assert_eq!(reporter.write().await.unwrap(), 0, "no traffic since the last write");
         }
-        until(&machines, listener, 12).await;
+        wait_for_total(&nodes, listener, 12).await;
 
-        // Two processes of a machine at once, as at a takeover.
-        let mut old = process("host-1", &store, listener, 10).await;
-        let mut new = process("host-1", &store, listener, 20).await;
+        // Two concurrent processes on one node, as during a takeover.
+        let mut old = start_process("host-1", &store, listener, 10).await;
+        let mut new = start_process("host-1", &store, listener, 20).await;
         old.write().await.unwrap();
         assert!(matches!(new.write().await, Err(StoreError::Conflict(_))));
         new.write().await.unwrap();
-        until(&machines, listener, 42).await;
+        wait_for_total(&nodes, listener, 42).await;
     }
 
     #[test]
-    fn much_is_written_seldom() {
-        assert_eq!(pause(5_000), PAUSE);
-        assert_eq!(pause(1_200_000), Duration::from_secs(60));
+    fn large_writes_lengthen_the_delay() {
+        assert_eq!(write_delay(5_000), WRITE_INTERVAL);
+        assert_eq!(write_delay(1_200_000), Duration::from_secs(60));
     }
 }

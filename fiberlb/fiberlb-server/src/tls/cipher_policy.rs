@@ -1,4 +1,4 @@
-//! Versions and ciphers of TLS, by the names that OpenSSL, HAProxy and Octavia have for them.
+//! TLS versions and cipher suites, named as in OpenSSL, HAProxy and Octavia.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 
-use crate::metadata::tls::{DialectRecord, TlsVersion};
+use crate::metadata::tls::{TlsOptionsRecord, TlsVersion};
 
-/// All that there are, the first choice first.
+/// All supported cipher suites, in order of preference.
 const CIPHERS: [(&str, CipherSuite); 9] = [
     ("TLS_AES_256_GCM_SHA384", CipherSuite::TLS13_AES_256_GCM_SHA384),
     ("TLS_AES_128_GCM_SHA256", CipherSuite::TLS13_AES_128_GCM_SHA256),
@@ -28,42 +28,43 @@ pub(crate) fn ciphers() -> impl Iterator<Item = &'static str> {
     CIPHERS.iter().map(|(name, _)| *name)
 }
 
-/// What encrypts, as far as it is wanted. As in HAProxy, a list that names nothing of a version says nothing of it.
-pub(super) fn provider(dialect: &DialectRecord) -> Arc<CryptoProvider> {
+/// A crypto provider restricted to the configured ciphers. As in HAProxy, a TLS version with no cipher in the
+/// list keeps its defaults.
+pub(super) fn provider(policy: &TlsOptionsRecord) -> Arc<CryptoProvider> {
     let mut provider = default_provider();
-    let is_wanted = |suite: &SupportedCipherSuite| {
-        let name = CIPHERS.iter().find(|(_, known)| *known == suite.suite()).map(|(name, _)| *name);
-        name.is_some_and(|name| dialect.ciphers.iter().any(|wanted| wanted == name))
+    let is_configured = |suite: &SupportedCipherSuite| {
+        let name = CIPHERS.iter().find(|(_, candidate)| *candidate == suite.suite()).map(|(name, _)| *name);
+        name.is_some_and(|name| policy.ciphers.iter().any(|configured| configured == name))
     };
     for version in [&TLS12, &TLS13] {
         let suites = &mut provider.cipher_suites;
-        if suites.iter().any(|suite| suite.version() == version && is_wanted(suite)) {
-            suites.retain(|suite| suite.version() != version || is_wanted(suite));
+        if suites.iter().any(|suite| suite.version() == version && is_configured(suite)) {
+            suites.retain(|suite| suite.version() != version || is_configured(suite));
         }
     }
     Arc::new(provider)
 }
 
-pub(super) fn versions(dialect: &DialectRecord) -> Vec<&'static SupportedProtocolVersion> {
-    let is_spoken = |version| dialect.versions.is_empty() || dialect.versions.contains(&version);
-    let all = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)];
-    all.into_iter().filter(|(version, _)| is_spoken(*version)).map(|(_, version)| version).collect()
+pub(super) fn versions(policy: &TlsOptionsRecord) -> Vec<&'static SupportedProtocolVersion> {
+    let is_enabled = |version| policy.versions.is_empty() || policy.versions.contains(&version);
+    let supported = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)];
+    supported.into_iter().filter(|(version, _)| is_enabled(*version)).map(|(_, version)| version).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn left(ciphers: &[&str]) -> usize {
+    fn suite_count(ciphers: &[&str]) -> usize {
         let ciphers = ciphers.iter().map(|&name| name.to_owned()).collect();
-        provider(&DialectRecord { versions: Vec::new(), ciphers }).cipher_suites.len()
+        provider(&TlsOptionsRecord { versions: Vec::new(), ciphers }).cipher_suites.len()
     }
 
     #[test]
-    fn list_is_for_the_versions_of_which_it_names_something() {
-        assert_eq!(left(&[]), CIPHERS.len(), "there is a name for each");
-        assert_eq!(left(&["TLS_AES_128_GCM_SHA256"]), 1 + 6);
-        assert_eq!(left(&["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"]), 3 + 2);
-        assert_eq!(left(&["TLS_AES_128_GCM_SHA256", "ECDHE-RSA-AES128-GCM-SHA256"]), 2);
+    fn cipher_list_restricts_only_versions_it_names() {
+        assert_eq!(suite_count(&[]), CIPHERS.len(), "every default suite has a name");
+        assert_eq!(suite_count(&["TLS_AES_128_GCM_SHA256"]), 1 + 6);
+        assert_eq!(suite_count(&["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"]), 3 + 2);
+        assert_eq!(suite_count(&["TLS_AES_128_GCM_SHA256", "ECDHE-RSA-AES128-GCM-SHA256"]), 2);
     }
 }

@@ -1,7 +1,7 @@
 //! TLS connections to members.
 //!
-//! All members of a pool share what they are verified by, and the sessions that they have given out. What has changed makes new members of
-//! them (see [`Target`](crate::plan::Target)), so that no connection outlives the rules by which its member was verified.
+//! The members of a pool share one verifier and session cache. Changing the TLS settings changes each
+//! member's [`Target`](crate::plan::Target), so a connection verified under the old settings is never reused.
 
 use std::{io, net::IpAddr, ptr, sync::Arc};
 
@@ -10,7 +10,7 @@ use rustls::{
     CertificateError, ClientConfig, ClientConnection, Error, pki_types::ServerName, sign::SingleCertAndKey,
 };
 
-use super::{Certificate, Certificates, Trusted, Unspoken, cipher_policy, verifiers};
+use super::{Certificate, Certificates, TlsConfigError, TrustStore, cipher_policy, verifiers};
 use crate::metadata::{
     records::{MemberRecord, PoolProtocol, PoolRecord},
     tls::MemberTlsRecord,
@@ -19,26 +19,26 @@ use crate::metadata::{
 const HTTP1: &str = "http/1.1";
 const HTTP2: &str = "h2";
 
-/// How the members of a pool are spoken to.
+/// The TLS client configuration of a pool.
 #[derive(Debug)]
 pub(crate) struct PoolTls {
-    /// Otherwise, why they cannot be.
+    /// The configuration, or the reason why it could not be built.
     config: Result<Arc<ClientConfig>, String>,
-    /// What they see that ask for a certificate.
-    own: Option<Arc<Certificate>>,
-    trusted: Trusted,
-    /// What it was made of.
+    /// Presented to members that request a client certificate.
+    client_certificate: Option<Arc<Certificate>>,
+    trust_store: TrustStore,
+    /// The record that this was built from.
     source: MemberTlsRecord,
 }
 
-/// How one member is spoken to.
+/// A pool's TLS configuration with the server name of one member.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct MemberTls {
     pool: Arc<PoolTls>,
     name: ServerName<'static>,
 }
 
-/// Two are equal if they are one.
+/// Compares by identity.
 impl PartialEq for PoolTls {
     fn eq(&self, other: &Self) -> bool {
         ptr::eq(self, other)
@@ -48,9 +48,10 @@ impl PartialEq for PoolTls {
 impl Eq for PoolTls {}
 
 impl PoolTls {
-    /// That of a record; `None`: its members speak no TLS. `before` is that of the same pool until now.
+    /// Builds a pool's TLS configuration, or returns `previous` if nothing has changed. Returns `None` if TLS
+    /// is disabled.
     pub(crate) fn next(
-        before: Option<&Arc<Self>>,
+        previous: Option<&Arc<Self>>,
         record: &PoolRecord,
         certificates: &Certificates,
     ) -> Option<Arc<Self>> {
@@ -58,58 +59,60 @@ impl PoolTls {
         if !source.is_enabled {
             return None;
         }
-        let own = source.certificate.and_then(|id| certificates.usable.get(&id)).cloned();
-        let trusted = certificates.trusted(source.ca, source.crl);
-        let is_same = |before: &&Arc<Self>| {
-            (&before.source, &before.trusted) == (source, &trusted) && shown(&before.own) == shown(&own)
+        let client_certificate = source.certificate.and_then(|id| certificates.usable.get(&id)).cloned();
+        let trust_store = certificates.trust_store(source.ca, source.crl);
+        let is_same = |previous: &&Arc<Self>| {
+            (&previous.source, &previous.trust_store) == (source, &trust_store)
+                && chain_and_key(&previous.client_certificate) == chain_and_key(&client_certificate)
         };
-        if let Some(same) = before.filter(is_same) {
-            return Some(Arc::clone(same));
+        if let Some(unchanged) = previous.filter(is_same) {
+            return Some(Arc::clone(unchanged));
         }
-        let problem = source.certificate.filter(|_| own.is_none());
+        let problem = source.certificate.filter(|_| client_certificate.is_none());
         let problem = problem.map(|id| certificates.errors.get(&id).cloned().unwrap_or_default());
         let config = match problem {
-            Some(why) => Err(Unspoken::Certificate(why)),
-            None => config(record, own.as_ref(), &trusted),
+            Some(reason) => Err(TlsConfigError::Certificate(reason)),
+            None => client_config(record, client_certificate.as_ref(), &trust_store),
         };
         let config = config.map(Arc::new).map_err(|error| chain(&error).to_string());
-        Some(Arc::new(Self { config, own, trusted, source: source.clone() }))
+        Some(Arc::new(Self { config, client_certificate, trust_store, source: source.clone() }))
     }
 }
 
-/// A certificate that was only renamed is the same.
-fn shown(own: &Option<Arc<Certificate>>) -> Option<[&str; 2]> {
-    own.as_ref().map(|own| [own.source.chain.as_str(), own.source.sealed_key.as_str()])
+/// The fields that identify a certificate, so that renaming it is not a change.
+fn chain_and_key(certificate: &Option<Arc<Certificate>>) -> Option<[&str; 2]> {
+    certificate
+        .as_ref()
+        .map(|certificate| [certificate.source.chain.as_str(), certificate.source.sealed_key.as_str()])
 }
 
-fn config(
+fn client_config(
     record: &PoolRecord,
-    own: Option<&Arc<Certificate>>,
-    trusted: &Trusted,
-) -> Result<ClientConfig, Unspoken> {
-    trusted.ensure_whole()?;
-    let spoken = &record.tls.dialect;
-    let builder = ClientConfig::builder_with_provider(cipher_policy::provider(spoken))
-        .with_protocol_versions(&cipher_policy::versions(spoken))?
+    client_certificate: Option<&Arc<Certificate>>,
+    trust_store: &TrustStore,
+) -> Result<ClientConfig, TlsConfigError> {
+    trust_store.ensure_complete()?;
+    let policy = &record.tls.dialect;
+    let builder = ClientConfig::builder_with_provider(cipher_policy::provider(policy))
+        .with_protocol_versions(&cipher_policy::versions(policy))?
         .dangerous()
-        .with_custom_certificate_verifier(verifiers::of_members(record.tls.verification, trusted)?);
-    let mut config = match own {
-        Some(own) => {
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))))
-        }
+        .with_custom_certificate_verifier(verifiers::member_verifier(record.tls.verification, trust_store)?);
+    let mut config = match client_certificate {
+        Some(client_certificate) => builder
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&client_certificate.key)))),
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = alpn(record);
     Ok(config)
 }
 
-/// What members may choose from: only what we speak with them.
+/// The ALPN protocols to offer to members, limited to those that the proxy will use with them.
 fn alpn(record: &PoolRecord) -> Vec<Vec<u8>> {
-    let chosen = record.tls.alpn.iter().map(String::as_str);
+    let configured = record.tls.alpn.iter().map(String::as_str);
     let offered: Vec<&str> = match record.protocol {
-        _ if record.speaks_http2() => vec![HTTP2],
-        PoolProtocol::Http | PoolProtocol::H2 => chosen.filter(|protocol| *protocol != HTTP2).collect(),
-        PoolProtocol::Tcp | PoolProtocol::Udp => return chosen.map(Vec::from).collect(),
+        _ if record.uses_http2() => vec![HTTP2],
+        PoolProtocol::Http | PoolProtocol::H2 => configured.filter(|protocol| *protocol != HTTP2).collect(),
+        PoolProtocol::Tcp | PoolProtocol::Udp => return configured.map(Vec::from).collect(),
     };
     match &offered[..] {
         [] => vec![HTTP1.into()],
@@ -118,7 +121,8 @@ fn alpn(record: &PoolRecord) -> Vec<Vec<u8>> {
 }
 
 impl MemberTls {
-    /// That of a member at this address.
+    /// The server name is the first that is set of: the member's, the pool's, the member's host name, and
+    /// `address`.
     pub(crate) fn new(pool: &Arc<PoolTls>, member: &MemberRecord, address: IpAddr) -> Self {
         let name =
             member.tls_server_name.as_ref().or(pool.source.server_name.as_ref()).or(member.host.as_ref());
@@ -126,21 +130,19 @@ impl MemberTls {
         Self { pool: Arc::clone(pool), name: name.unwrap_or_else(|| address.to_canonical().into()) }
     }
 
-    /// A session that has not begun.
-    ///
-    /// # Errors
-    /// Something is wrong with what we are to show, or to believe.
+    /// Creates a TLS client session. Fails if the pool's client certificate, CA or CRL is unusable.
     pub(crate) fn session(&self) -> io::Result<ClientConnection> {
-        let config = self.pool.config.as_ref().map_err(|why| io::Error::other(why.clone()))?;
+        let config = self.pool.config.as_ref().map_err(|reason| io::Error::other(reason.clone()))?;
         ClientConnection::new(Arc::clone(config), self.name.clone()).map_err(io::Error::other)
     }
 
-    /// The same for checks, which may speak something else over TLS than clients do, by HTTP/2 or by HTTP/1.1.
-    pub(crate) fn terms(
+    /// The configuration and server name for a health check. `is_http2` overrides ALPN, because a check may
+    /// use a different protocol than the traffic.
+    pub(crate) fn health_check_config(
         &self,
         is_http2: Option<bool>,
     ) -> io::Result<(Arc<ClientConfig>, ServerName<'static>)> {
-        let config = self.pool.config.as_ref().map_err(|why| io::Error::other(why.clone()))?;
+        let config = self.pool.config.as_ref().map_err(|reason| io::Error::other(reason.clone()))?;
         let config = match is_http2 {
             None => Arc::clone(config),
             Some(is_http2) => {
@@ -153,23 +155,23 @@ impl MemberTls {
     }
 }
 
-/// Why there is no TLS with a member, in words that stay the same for as long as it is so.
-pub(crate) fn explain(error: io::Error) -> io::Error {
-    let Some(why) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error };
-    let words = match why {
-        Error::InvalidCertificate(why) => of_certificate(why),
+/// Rewrites a TLS error as a stable message, without details such as the current time.
+pub(crate) fn describe_tls_error(error: io::Error) -> io::Error {
+    let Some(reason) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error };
+    let message = match reason {
+        Error::InvalidCertificate(reason) => describe_certificate_error(reason),
         Error::AlertReceived(alert) => format!("TLS handshake rejected with {alert:?}"),
         other => format!("TLS error: {other}"),
     };
-    io::Error::new(io::ErrorKind::InvalidData, words)
+    io::Error::new(io::ErrorKind::InvalidData, message)
 }
 
-fn of_certificate(why: &CertificateError) -> String {
+fn describe_certificate_error(reason: &CertificateError) -> String {
     use CertificateError::{
         Expired, ExpiredContext, NotValidForName, NotValidForNameContext, NotValidYet, NotValidYetContext,
         Revoked, UnknownIssuer, UnknownRevocationStatus,
     };
-    match why {
+    match reason {
         Expired | ExpiredContext { .. } => "its certificate has expired".to_owned(),
         NotValidYet | NotValidYetContext { .. } => "its certificate is not valid yet".to_owned(),
         UnknownIssuer => "its certificate is signed by an untrusted CA".to_owned(),
@@ -191,15 +193,15 @@ mod tests {
     use crate::plan::examples;
 
     #[test]
-    fn members_are_offered_what_they_are_spoken_to_by() {
-        let offered = |protocol, chosen: &[&str]| {
+    fn alpn_matches_pool_protocol() {
+        let offered = |protocol, configured: &[&str]| {
             let mut record = PoolRecord { protocol, ..examples::pool(Uuid::nil()) };
             record.tls.is_enabled = true;
-            record.tls.alpn = chosen.iter().map(|&protocol| protocol.to_owned()).collect();
+            record.tls.alpn = configured.iter().map(|&protocol| protocol.to_owned()).collect();
             let offered = alpn(&record).into_iter().map(|protocol| String::from_utf8(protocol).unwrap());
             offered.collect::<Vec<_>>().join(" ")
         };
-        for (protocol, chosen, expected) in [
+        for (protocol, configured, expected) in [
             (PoolProtocol::Http, &[][..], "http/1.1"),
             (PoolProtocol::Http, &["h2", "http/1.1"], "http/1.1"),
             (PoolProtocol::Http, &["h2"], "h2"),
@@ -207,16 +209,16 @@ mod tests {
             (PoolProtocol::Tcp, &[], ""),
             (PoolProtocol::Tcp, &["h2", "http/1.1"], "h2 http/1.1"),
         ] {
-            assert_eq!(offered(protocol, chosen), expected, "{protocol:?} {chosen:?}");
+            assert_eq!(offered(protocol, configured), expected, "{protocol:?} {configured:?}");
         }
     }
 
     #[test]
-    fn reason_does_not_change_with_the_time() {
+    fn tls_error_message_is_stable() {
         let expired = CertificateError::Expired;
         let error = io::Error::new(io::ErrorKind::InvalidData, Error::InvalidCertificate(expired));
-        assert_eq!(explain(error).to_string(), "its certificate has expired");
-        let other = explain(io::ErrorKind::ConnectionReset.into());
+        assert_eq!(describe_tls_error(error).to_string(), "its certificate has expired");
+        let other = describe_tls_error(io::ErrorKind::ConnectionReset.into());
         assert_eq!(other.kind(), io::ErrorKind::ConnectionReset);
     }
 }

@@ -1,6 +1,6 @@
 //! Certificate selection by SNI.
 //!
-//! Which certificate a client sees: the one for just this host, then one for all of its domain, then the default one.
+//! The order of precedence is exact name, wildcard, default certificate.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,11 +9,11 @@ use rustls::{
     sign::CertifiedKey,
 };
 
-/// What there is to choose from.
+/// A listener's certificates, indexed by DNS name.
 #[derive(Debug)]
 pub(super) struct CertificateSelector<T> {
     by_host: HashMap<String, Vec<Arc<T>>>,
-    /// By what stands behind `*.`.
+    /// Keyed by the domain after `*.`.
     by_domain: HashMap<String, Vec<Arc<T>>>,
     default: Option<Arc<T>>,
 }
@@ -23,7 +23,7 @@ impl<T> CertificateSelector<T> {
         Self { by_host: HashMap::new(), by_domain: HashMap::new(), default }
     }
 
-    /// Adds what is for these names, which are in lower case.
+    /// Registers `item` for `names`, which must be in lower case.
     pub(super) fn add(&mut self, names: &[String], item: &Arc<T>) {
         for name in names {
             let items = match name.strip_prefix("*.") {
@@ -34,22 +34,23 @@ impl<T> CertificateSelector<T> {
         }
     }
 
-    /// All that would do for a client, the best first.
+    /// The candidates for `host`, best match first.
     fn ranked(&self, host: Option<&str>) -> impl Iterator<Item = &Arc<T>> {
         let host = host.map(str::to_ascii_lowercase);
-        let own = host.as_ref().and_then(|host| self.by_host.get(host));
-        // A star stands for one label (RFC 6125 §6.4.3).
+        let exact = host.as_ref().and_then(|host| self.by_host.get(host));
+        // A wildcard matches exactly one label (RFC 6125 §6.4.3).
         let domain = host.as_ref().and_then(|host| host.split_once('.'));
-        let of_domain = domain.and_then(|(_, domain)| self.by_domain.get(domain));
-        own.into_iter().chain(of_domain).flatten().chain(&self.default)
+        let wildcard = domain.and_then(|(_, domain)| self.by_domain.get(domain));
+        exact.into_iter().chain(wildcard).flatten().chain(&self.default)
     }
 }
 
 impl ResolvesServerCert for CertificateSelector<CertifiedKey> {
     fn resolve(&self, client: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // A host may have one certificate with an elliptic curve, and one with RSA for old clients.
-        let can_read = |key: &&Arc<CertifiedKey>| key.key.choose_scheme(client.signature_schemes()).is_some();
-        self.ranked(client.server_name()).find(can_read).cloned()
+        // A host may have both an ECDSA certificate and an RSA one for old clients.
+        let is_supported =
+            |key: &&Arc<CertifiedKey>| key.key.choose_scheme(client.signature_schemes()).is_some();
+        self.ranked(client.server_name()).find(is_supported).cloned()
     }
 }
 
@@ -59,35 +60,36 @@ mod tests {
 
     use super::*;
 
-    fn choice(items: &[&[&str]]) -> CertificateSelector<usize> {
-        let mut choice = CertificateSelector::new(Some(Arc::new(usize::MAX)));
+    fn build_selector(items: &[&[&str]]) -> CertificateSelector<usize> {
+        let mut selector = CertificateSelector::new(Some(Arc::new(usize::MAX)));
         for (number, names) in items.iter().enumerate() {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            choice.add(&names, &Arc::new(number));
+            selector.add(&names, &Arc::new(number));
         }
-        choice
+        selector
     }
 
     #[test]
-    fn own_name_comes_before_the_domain_and_that_before_the_default() {
-        let choice = choice(&[&["*.a.example"], &["www.a.example", "a.example"], &["www.a.example"]]);
-        let ranked = |host| choice.ranked(host).map(|item| **item).collect::<Vec<_>>();
+    fn exact_name_precedes_wildcard_and_default() {
+        let selector =
+            build_selector(&[&["*.a.example"], &["www.a.example", "a.example"], &["www.a.example"]]);
+        let ranked = |host| selector.ranked(host).map(|item| **item).collect::<Vec<_>>();
         assert_eq!(ranked(Some("WWW.a.example")), [1, 2, 0, usize::MAX]);
         assert_eq!(ranked(Some("api.a.example")), [0, usize::MAX]);
         assert_eq!(ranked(Some("a.example")), [1, usize::MAX]);
-        for stranger in [Some("x.api.a.example"), Some("example"), Some("*.a.example.x"), None] {
-            assert_eq!(ranked(stranger), [usize::MAX], "{stranger:?}");
+        for unknown_host in [Some("x.api.a.example"), Some("example"), Some("*.a.example.x"), None] {
+            assert_eq!(ranked(unknown_host), [usize::MAX], "{unknown_host:?}");
         }
     }
 
-    /// Beside a search through all names that is too simple to be wrong.
     #[test]
-    fn choice_is_what_a_search_through_all_names_finds() {
+    fn selection_matches_linear_search() {
         for seed in 0..500 {
             let mut random = StdRng::seed_from_u64(seed);
-            let mut name = |stars: bool| {
+            let mut name = |allow_wildcard: bool| {
                 let label = |random: &mut StdRng| ["a", "b", "c"][random.random_range(0..3)];
-                let first = if stars && random.random_range(0..3) == 0 { "*" } else { label(&mut random) };
+                let first =
+                    if allow_wildcard && random.random_range(0..3) == 0 { "*" } else { label(&mut random) };
                 let rest: Vec<_> = (0..random.random_range(1..3)).map(|_| label(&mut random)).collect();
                 format!("{first}.{}", rest.join("."))
             };
@@ -95,11 +97,11 @@ mod tests {
             let host = name(false);
             let items: Vec<[&str; 1]> = names.iter().map(|name| [name.as_str()]).collect();
             let items: Vec<&[&str]> = items.iter().map(|names| &names[..]).collect();
-            let star = format!("*.{}", host.split_once('.').unwrap().1);
-            let find = |wanted: &str| names.iter().position(|name| name == wanted);
-            let expected = find(&host).or_else(|| find(&star)).unwrap_or(usize::MAX);
-            let found = choice(&items).ranked(Some(&host)).next().map(|item| **item);
-            assert_eq!(found, Some(expected), "seed {seed}: {host} of {names:?}");
+            let wildcard = format!("*.{}", host.split_once('.').unwrap().1);
+            let find = |target: &str| names.iter().position(|name| name == target);
+            let expected = find(&host).or_else(|| find(&wildcard)).unwrap_or(usize::MAX);
+            let selected = build_selector(&items).ranked(Some(&host)).next().map(|item| **item);
+            assert_eq!(selected, Some(expected), "seed {seed}: {host} of {names:?}");
         }
     }
 }

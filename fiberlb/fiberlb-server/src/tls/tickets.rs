@@ -1,22 +1,25 @@
-//! Session tickets that every machine of the cluster opens, and every later process. So clients come back without a whole handshake, also
-//! just when a process begins or a machine gets the clients of another one.
+//! Session tickets that are valid on every node and across restarts. Clients can therefore resume their
+//! sessions after a process starts or a node fails over.
 //!
-//! A ticket is the session itself, sealed. Its key comes from the sealing keys, which all machines have, and from the time. So nothing is stored
-//! or sent, and a ticket that does not open costs its client a whole handshake and nothing else. Clients get two with each handshake, since
-//! they use each once and like to open several connections: about 350 bytes beside the first answer, and more for who has shown a certificate.
+//! A ticket is the encrypted session state. Its key is derived from the cluster's sealing keys and the time,
+//! so no keys are stored or distributed, and an undecryptable ticket only costs a full handshake. Each
+//! handshake issues two tickets, because clients use each once and often open several connections. They add
+//! about 350 bytes to the first response, and more with a client certificate.
 //!
-//! # What is shared
-//! Only sessions of TLS 1.3. Sealing keys are there for years, and whoever gets one may have recorded what clients said long before. A session of
-//! TLS 1.3 does not open that, since both sides agree on new secrets whenever it is resumed (`psk_dhe_ke`); it only tells which certificate the
-//! client has shown. One of TLS 1.2 has the very secret by which all was encrypted. So its tickets are sealed under keys that this process
-//! alone has, and forgets within hours.
+//! # Forward secrecy
+//! Only TLS 1.3 sessions are shared. Sealing keys last for years, and an attacker who obtains one may have
+//! recorded earlier traffic. A TLS 1.3 session does not decrypt that traffic, because each resumption does a
+//! new key exchange (`psk_dhe_ke`); it reveals only the client's certificate. A TLS 1.2 session contains the
+//! master secret, so its tickets use per-process keys that are discarded within hours.
 //!
 //! # Invariants
-//! - Who resumes a session proves nothing anew, and neither do we. So a ticket opens only at the listener where the session began, as another
-//!   project's could pass for its host; and only while that asks for the same proof, by the same CAs and lists. All this is part of its key.
-//! - Nobody comes in by a certificate that has expired, however often the session was resumed before.
-//! - Whoever has the first sealing key could make tickets for any client. With a new one before it, that is over.
-//! - No request comes before the end of a handshake (0-RTT), since anybody could repeat it.
+//! - Resumption skips authentication of both sides. A ticket is therefore valid only on the listener that
+//!   issued it, since another project's listener could otherwise impersonate the host, and only with the same
+//!   client authentication mode, CAs and CRLs. All of these are inputs to its key.
+//! - A session cannot be resumed after its client certificate has expired.
+//! - The first sealing key is enough to forge tickets for any client. Putting a new key first revokes that
+//!   ability.
+//! - Early data (0-RTT) is not accepted, because it can be replayed.
 
 mod keys;
 mod session;
@@ -31,43 +34,45 @@ use self::{
     keys::{Keys, LIFETIME_S},
     session::Session,
 };
-use super::Trusted;
+use super::TrustStore;
 use crate::{certificates::Vault, metadata::tls::Authentication};
 
-/// What the keys are for. Machines understand each other's sessions only if the same rustls writes them.
+/// The key derivation label. It includes the rustls version, because the session format depends on it.
 const PURPOSE: &str = "sessions of TLS 1.3 by rustls 0.23";
 
-/// Makes and opens the tickets of one listener.
+/// Encrypts and decrypts the session tickets of one listener.
 #[derive(Debug)]
 pub(super) struct Tickets {
     shared: Keys,
-    /// For sessions that nobody else may open.
-    own: Arc<dyn ProducesTickets>,
+    /// Per-process keys, for TLS 1.2 sessions.
+    local: Arc<dyn ProducesTickets>,
 }
 
 impl Tickets {
-    /// Those of a listener that lets in these clients. `None`: there are no sealing keys, and sessions end with the process.
+    /// Derives the ticket keys of a listener. Returns `None` without sealing keys, in which case sessions end
+    /// with the process.
     pub(super) fn new(
         vault: &Vault,
         listener: Uuid,
         authentication: Authentication,
-        trusted: &Trusted,
+        trust_store: &TrustStore,
     ) -> Option<Self> {
-        // Other versions of this program have to mean the same by it.
+        // These strings are key derivation inputs, so they must stay the same across versions.
         let authentication = match authentication {
             Authentication::None => "none",
             Authentication::Optional => "optional",
             Authentication::Mandatory => "mandatory",
         };
-        let [ca, crl] = trusted.texts().map(|text| text.unwrap_or_default().as_bytes());
-        let parts: [&[u8]; 4] = [listener.as_bytes(), authentication.as_bytes(), ca, crl];
-        Some(Self { shared: Keys::new(vault.derive(PURPOSE)?, &parts)?, own: Ticketer::new().ok()? })
+        let [ca, crl] = trust_store.pems().map(|text| text.unwrap_or_default().as_bytes());
+        let context: [&[u8]; 4] = [listener.as_bytes(), authentication.as_bytes(), ca, crl];
+        let shared = Keys::new(vault.derive(PURPOSE)?, &context)?;
+        Some(Self { shared, local: Ticketer::new().ok()? })
     }
 
     fn open(&self, now_s: u64, ticket: &[u8]) -> Option<Vec<u8>> {
-        let plain = self.shared.open(now_s, ticket).or_else(|| self.own.decrypt(ticket))?;
-        let is_in_force = Session::read(&plain)?.is_in_force(now_s);
-        is_in_force.then_some(plain)
+        let plaintext = self.shared.open(now_s, ticket).or_else(|| self.local.decrypt(ticket))?;
+        let is_valid = Session::read(&plaintext)?.is_valid_at(now_s);
+        is_valid.then_some(plaintext)
     }
 }
 
@@ -80,11 +85,11 @@ impl ProducesTickets for Tickets {
         LIFETIME_S
     }
 
-    fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
-        if Session::read(plain)?.is_tls13 {
-            self.shared.seal(unix_ms() / 1_000, rand::random(), plain)
+    fn encrypt(&self, plaintext: &[u8]) -> Option<Vec<u8>> {
+        if Session::read(plaintext)?.is_tls13 {
+            self.shared.seal(unix_ms() / 1_000, rand::random(), plaintext)
         } else {
-            self.own.encrypt(plain)
+            self.local.encrypt(plaintext)
         }
     }
 

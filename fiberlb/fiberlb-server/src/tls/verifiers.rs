@@ -1,4 +1,4 @@
-//! Whom we believe: clients and members, by the CAs that people name.
+//! Verifies client and member certificates against the configured CAs and CRLs.
 
 mod plain;
 
@@ -16,83 +16,83 @@ use rustls::{
     server::{ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use self::plain::{Revoked, Unrevoked};
-use super::Trusted;
+use self::plain::{LegacyCrlVerifier, LegacyCrls};
+use super::TrustStore;
 use crate::{
     certificates::read_chain,
     metadata::tls::{Authentication, Verification},
 };
 
-/// The CAs that the machine's system knows, as they were at the first use.
-static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+/// The node's system root certificates, loaded once on first use.
+static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     Arc::new(roots)
 });
 
-/// What clients have to prove.
-pub(super) fn of_clients(
+/// Builds the verifier for a listener's client certificates.
+pub(super) fn client_verifier(
     authentication: Authentication,
-    trusted: &Trusted,
+    trust_store: &TrustStore,
 ) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
     if authentication == Authentication::None {
         return Ok(WebPkiClientVerifier::no_client_auth());
     }
-    let roots = trusted.ca.as_ref().map_or_else(RootCertStore::empty, |ca| ca.roots());
-    let revoked = trusted.crl.iter().flat_map(|crl| crl.revoked());
+    let roots = trust_store.ca.as_ref().map_or_else(RootCertStore::empty, |ca| ca.roots());
+    let crls = trust_store.crl.iter().flat_map(|crl| crl.crls_with_extensions());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into());
-    let verifier = verifier.with_crls(revoked);
-    let plain = Revoked::new(trusted)?;
-    let verifier = if plain.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
-    let signed = match authentication {
+    let verifier = verifier.with_crls(crls);
+    let legacy_crls = LegacyCrls::new(trust_store)?;
+    let verifier = if legacy_crls.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
+    let inner = match authentication {
         Authentication::Optional => verifier.allow_unauthenticated().build()?,
         Authentication::None | Authentication::Mandatory => verifier.build()?,
     };
-    match plain {
-        Some(revoked) => Ok(Arc::new(Unrevoked { signed, revoked })),
-        None => Ok(signed),
+    match legacy_crls {
+        Some(legacy_crls) => Ok(Arc::new(LegacyCrlVerifier { inner, legacy_crls })),
+        None => Ok(inner),
     }
 }
 
-/// What members have to prove.
-pub(super) fn of_members(
+/// Builds the verifier for the server certificates of a pool's members.
+pub(super) fn member_verifier(
     verification: Verification,
-    trusted: &Trusted,
+    trust_store: &TrustStore,
 ) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
     if verification == Verification::None {
-        return Ok(Arc::new(Anybody));
+        return Ok(Arc::new(NoVerifier));
     }
-    let roots = trusted.ca.as_ref().map_or_else(|| Arc::clone(&SYSTEM), |ca| ca.roots().into());
-    let revoked = trusted.crl.iter().flat_map(|crl| crl.revoked());
+    let roots = trust_store.ca.as_ref().map_or_else(|| Arc::clone(&SYSTEM_ROOTS), |ca| ca.roots().into());
+    let crls = trust_store.crl.iter().flat_map(|crl| crl.crls_with_extensions());
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, default_provider().into());
-    let verifier = verifier.with_crls(revoked);
-    let plain = Revoked::new(trusted)?;
-    let verifier = if plain.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
-    Ok(Arc::new(Known {
-        signed: verifier.build()?,
-        revoked: plain,
-        given: trusted.ca.as_ref().map(|ca| read_chain(&ca.chain)).unwrap_or_default(),
-        takes_any_host: verification == Verification::Ca,
+    let verifier = verifier.with_crls(crls);
+    let legacy_crls = LegacyCrls::new(trust_store)?;
+    let verifier = if legacy_crls.is_some() { verifier.allow_unknown_revocation_status() } else { verifier };
+    Ok(Arc::new(MemberVerifier {
+        inner: verifier.build()?,
+        legacy_crls,
+        ca_certificates: trust_store.ca.as_ref().map(|ca| read_chain(&ca.chain)).unwrap_or_default(),
+        skips_name_check: verification == Verification::Ca,
     }))
 }
 
-/// Takes servers for the right ones that a CA knows.
+/// Verifies a member's certificate against the pool's CAs.
 #[derive(Debug)]
-struct Known {
-    signed: Arc<WebPkiServerVerifier>,
-    revoked: Option<Revoked>,
-    /// What was given as CAs. Many servers have signed their certificates themselves, and then those are given.
-    given: Vec<CertificateDer<'static>>,
-    takes_any_host: bool,
+struct MemberVerifier {
+    inner: Arc<WebPkiServerVerifier>,
+    legacy_crls: Option<LegacyCrls>,
+    /// The configured CA certificates. For a self-signed member, this includes its own certificate.
+    ca_certificates: Vec<CertificateDer<'static>>,
+    skips_name_check: bool,
 }
 
-impl Known {
-    fn is_given(&self, certificate: &CertificateDer<'_>) -> bool {
-        self.given.iter().any(|given| given[..] == certificate[..])
+impl MemberVerifier {
+    fn is_configured_ca(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.ca_certificates.iter().any(|ca| ca[..] == certificate[..])
     }
 }
 
-impl ServerCertVerifier for Known {
+impl ServerCertVerifier for MemberVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -101,25 +101,28 @@ impl ServerCertVerifier for Known {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let Some(revoked) = &self.revoked {
-            revoked.check(end_entity, intermediates)?;
+        if let Some(legacy_crls) = &self.legacy_crls {
+            legacy_crls.check(end_entity, intermediates)?;
         }
-        let signed = &self.signed;
-        let verified =
-            match signed.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-                // OpenSSL writes into them that they are a CA's, which is no server's otherwise. Whether they have expired is looked at before.
-                Err(Error::InvalidCertificate(CertificateError::Other(_))) if self.is_given(end_entity) => {
+        let inner = &self.inner;
+        let result =
+            match inner.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
+                // OpenSSL marks self-signed certificates as CAs, which webpki rejects for a server. It has
+                // already checked the validity period at that point.
+                Err(Error::InvalidCertificate(CertificateError::Other(_)))
+                    if self.is_configured_ca(end_entity) =>
+                {
                     verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)
                         .map(|()| ServerCertVerified::assertion())
                 }
-                verified => verified,
+                result => result,
             };
-        match verified {
-            // The host is looked at last, when all else is in order.
+        match result {
+            // The name is checked last, so this error implies that the chain is valid.
             Err(Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if self.takes_any_host => Ok(ServerCertVerified::assertion()),
-            verified => verified,
+            )) if self.skips_name_check => Ok(ServerCertVerified::assertion()),
+            result => result,
         }
     }
 
@@ -129,7 +132,7 @@ impl ServerCertVerifier for Known {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -138,19 +141,19 @@ impl ServerCertVerifier for Known {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
-/// Takes every server for the right one.
+/// Accepts any server certificate.
 #[derive(Debug)]
-pub(crate) struct Anybody;
+pub(crate) struct NoVerifier;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for NoVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,

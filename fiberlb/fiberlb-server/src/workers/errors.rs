@@ -1,6 +1,5 @@
-//! Listener errors.
-//!
-//! What is wrong with listeners that are bound all the same: their certificates, or that this program is too old for them.
+//! Reports the errors of listeners that are bound: certificate problems, and records that this version cannot
+//! read.
 
 use std::collections::BTreeSet;
 
@@ -11,19 +10,19 @@ use crate::{
     reports::Reports,
 };
 
-/// The listeners of which something was told.
+/// The listeners for which an error has been reported.
 #[derive(Debug, Default)]
 pub(super) struct ListenerErrors(BTreeSet<Uuid>);
 
 impl ListenerErrors {
-    /// Tells how it is with a listener of the plan that is bound. What others say of one that is well stays.
-    pub(super) fn tell(&mut self, listener: &Listener, plan: &Plan, reports: &Reports) {
-        let of_tls = || listener.tls.as_ref().and_then(|tls| tls.problem.clone());
-        let error = plan.outdated.get(&listener.id).cloned().or_else(of_tls);
-        let was_told =
+    /// Reports or clears a bound listener's error. A status set by another component is not cleared.
+    pub(super) fn report(&mut self, listener: &Listener, plan: &Plan, reports: &Reports) {
+        let tls_error = || listener.tls.as_ref().and_then(|tls| tls.problem.clone());
+        let error = plan.outdated.get(&listener.id).cloned().or_else(tls_error);
+        let was_reported =
             if error.is_some() { !self.0.insert(listener.id) } else { self.0.remove(&listener.id) };
-        if error.is_some() || was_told {
-            reports.served(listener.id, error);
+        if error.is_some() || was_reported {
+            reports.set_listener_status(listener.id, error);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Detects ports that another program has bound with `SO_REUSEPORT`. Binding them with the same option would succeed and split the traffic.
+//! Detects ports that another program has bound with `SO_REUSEPORT`. Binding them with the same option would
+//! succeed and split the traffic.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +11,10 @@ use std::{
 use photon_runtime::Takeover;
 use socket2::{Domain, Socket, Type};
 
-use super::sockets::confine;
+use super::sockets::bind_to_interface;
 
 /// Workers close a released socket asynchronously, within this time.
-const CLOSED_WITHIN: Duration = Duration::from_secs(5);
+const CLOSE_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Remembers recently released addresses, so that our own sockets are not mistaken for another program's.
 #[derive(Debug, Default)]
@@ -21,11 +22,12 @@ pub(super) struct PortProbe(BTreeMap<SocketAddr, Instant>);
 
 impl PortProbe {
     pub(super) fn release(&mut self, address: SocketAddr) {
-        self.0.retain(|_, released| released.elapsed() < CLOSED_WITHIN);
+        self.0.retain(|_, released| released.elapsed() < CLOSE_DELAY_MAX);
         self.0.insert(address, Instant::now());
     }
 
-    /// Fails if an exclusive bind finds the address in use. Skipped where FiberLB's own sockets could be the cause.
+    /// Fails if an exclusive bind finds the address in use. Skipped where FiberLB's own sockets could be the
+    /// cause.
     pub(super) fn ensure_free(
         &self,
         address: SocketAddr,
@@ -40,7 +42,7 @@ impl PortProbe {
         let closing = self
             .0
             .iter()
-            .filter(|(_, released)| released.elapsed() < CLOSED_WITHIN)
+            .filter(|(_, released)| released.elapsed() < CLOSE_DELAY_MAX)
             .map(|(address, _)| address);
         if takeover.has_more() || bound.iter().chain(closing).any(overlaps) {
             return Ok(());
@@ -56,6 +58,6 @@ fn bind(address: SocketAddr, kind: Type) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(address), kind, None)?;
     // Connections in TIME_WAIT do not count.
     socket.set_reuse_address(kind == Type::STREAM)?;
-    confine(&socket, address)?;
+    bind_to_interface(&socket, address)?;
     socket.bind(&address.into())
 }

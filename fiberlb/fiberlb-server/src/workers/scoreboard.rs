@@ -1,7 +1,8 @@
 //! Listener state shared by all workers, and its metrics.
 //!
-//! Nobody looks here for a request: a worker takes what it needs when it begins to serve a listener. A scrape sums over the workers. What is
-//! served no more is no longer shown. Who adds up all machines, in [`crate::stats`], looks here as well.
+//! The scoreboard is not on the request path: a worker gets its handles when it starts serving a listener. A
+//! scrape sums over the workers, and omits listeners that are no longer served. [`crate::stats`] reads the
+//! same counters for the cluster-wide totals.
 
 use std::{
     array,
@@ -21,45 +22,45 @@ use uuid::Uuid;
 
 use crate::{
     plan::Plan,
-    proxy::{CLASSES, ConnectionLimit, Counters, Failure},
+    proxy::{ConnectionLimit, Counters, Failure, STATUS_CLASSES},
     stats::Exports,
 };
 
-/// Clones are of the same board.
+/// The counters and connection limits of all listeners. Clones share the state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Scoreboard {
     listeners: Arc<RwLock<Listeners>>,
-    /// Of the plan that all workers work by.
-    exposed: watch::Sender<Exports>,
+    /// The exports of the plan that all workers have applied.
+    exports: watch::Sender<Exports>,
 }
 
-type Listeners = BTreeMap<Uuid, Listed>;
+type Listeners = BTreeMap<Uuid, ListenerState>;
 
-/// What has passed at a listener. A name that is written here is read for ever.
+/// The traffic totals of a listener. The field names are part of the stored format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Sums {
-    /// At this moment. All others only rise.
+    /// A gauge. All other fields are monotonic counters.
     pub(crate) connections_open: u64,
     pub(crate) connections: u64,
-    /// Those that could be read.
+    /// Successfully parsed requests.
     pub(crate) requests: u64,
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
-    /// Requests that got no answer of a member, or not all of it.
+    /// Requests without a complete response from a member.
     pub(crate) failures: u64,
-    /// By [`CLASSES`].
-    pub(crate) answers: [u64; CLASSES.len()],
+    /// Responses, indexed like [`STATUS_CLASSES`].
+    pub(crate) answers: [u64; STATUS_CLASSES.len()],
 }
 
 #[derive(Debug, Default)]
-struct Listed {
-    room: Arc<ConnectionLimit>,
-    /// By the numbers of the workers.
+struct ListenerState {
+    connection_limit: Arc<ConnectionLimit>,
+    /// Keyed by worker index.
     counters: BTreeMap<usize, Arc<Counters>>,
 }
 
-/// Numbers that each listener has one of: name without `_total`, help, and where it is.
+/// A counter with one value per listener: its name without `_total`, help text and getter.
 type Family = (&'static str, &'static str, fn(&Counters) -> u64);
 
 const FAMILIES: [Family; 5] = [
@@ -71,49 +72,49 @@ const FAMILIES: [Family; 5] = [
 ];
 
 impl Scoreboard {
-    /// What a worker needs to serve a listener.
+    /// Returns a listener's shared connection limit and this worker's counters, creating them if necessary.
     pub(crate) fn listener(&self, id: Uuid, worker: usize) -> (Arc<ConnectionLimit>, Arc<Counters>) {
         let mut listeners = self.listeners.write().unwrap_or_else(PoisonError::into_inner);
-        let listed = listeners.entry(id).or_default();
-        let counters = listed.counters.entry(worker).or_default();
-        (Arc::clone(&listed.room), Arc::clone(counters))
+        let state = listeners.entry(id).or_default();
+        let counters = state.counters.entry(worker).or_default();
+        (Arc::clone(&state.connection_limit), Arc::clone(counters))
     }
 
-    /// What has passed at each listener since it is served by this process.
+    /// The totals of each listener since this process started serving it.
     pub(crate) fn sums(&self) -> BTreeMap<Uuid, Sums> {
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner);
-        listeners.iter().map(|(id, listed)| (*id, listed.sums())).collect()
+        listeners.iter().map(|(id, state)| (*id, state.sums())).collect()
     }
 
-    /// What is to be shown and counted, now and whenever there is a new plan.
-    pub(crate) fn exposed(&self) -> watch::Receiver<Exports> {
-        self.exposed.subscribe()
+    /// Subscribes to the exports of the applied plan.
+    pub(crate) fn subscribe_exports(&self) -> watch::Receiver<Exports> {
+        self.exports.subscribe()
     }
 
-    /// Forgets listeners that are not in the plan.
-    pub(super) fn follow(&self, plan: &Plan) {
-        let mut served: Vec<Uuid> = plan.served().collect();
+    /// Drops the listeners that are not in `plan`, and publishes its exports.
+    pub(super) fn apply_plan(&self, plan: &Plan) {
+        let mut served: Vec<Uuid> = plan.listener_ids().collect();
         served.sort_unstable();
         let mut listeners = self.listeners.write().unwrap_or_else(PoisonError::into_inner);
         listeners.retain(|id, _| served.binary_search(id).is_ok());
-        self.exposed.send_replace(plan.exposed.clone());
+        self.exports.send_replace(plan.exports.clone());
     }
 }
 
-impl Listed {
+impl ListenerState {
     fn sum(&self, value: impl Fn(&Counters) -> u64) -> u64 {
         self.counters.values().map(|counters| value(counters)).sum()
     }
 
     fn sums(&self) -> Sums {
         Sums {
-            connections_open: self.room.taken().into(),
+            connections_open: self.connection_limit.in_use().into(),
             connections: self.sum(|counters| counters.connections.get()),
             requests: self.sum(|counters| counters.requests.get()),
             received_bytes: self.sum(|counters| counters.received_bytes.get()),
             sent_bytes: self.sum(|counters| counters.sent_bytes.get()),
             failures: self.sum(|counters| counters.failures.iter().map(|count| count.get()).sum()),
-            answers: array::from_fn(|class| self.sum(|counters| counters.answers[class].get())),
+            answers: array::from_fn(|class| self.sum(|counters| counters.responses[class].get())),
         }
     }
 }
@@ -121,39 +122,40 @@ impl Listed {
 impl Collector for Scoreboard {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner);
-        let listeners: Vec<(String, &Listed)> =
-            listeners.iter().map(|(id, listed)| (id.to_string(), listed)).collect();
+        let listeners: Vec<(String, &ListenerState)> =
+            listeners.iter().map(|(id, state)| (id.to_string(), state)).collect();
         for (name, help, value) in FAMILIES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (id, listed) in &listeners {
+            for (id, state) in &listeners {
                 let labels = [("listener", id.as_str())];
-                ConstCounter::new(listed.sum(value)).encode(family.encode_family(&labels)?)?;
+                ConstCounter::new(state.sum(value)).encode(family.encode_family(&labels)?)?;
             }
         }
-        let (name, help) = ("fiberlb_connections_open", "Open client connections");
+        let name = "fiberlb_connections_open";
+        let help = "Open client connections";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (id, listed) in &listeners {
+        for (id, state) in &listeners {
             let labels = [("listener", id.as_str())];
-            ConstGauge::new(listed.room.taken()).encode(family.encode_family(&labels)?)?;
+            ConstGauge::new(state.connection_limit.in_use()).encode(family.encode_family(&labels)?)?;
         }
-        encode_each(&mut encoder, &listeners, ANSWERS)?;
-        encode_each(&mut encoder, &listeners, FAILURES)
+        encode_labeled(&mut encoder, &listeners, RESPONSES)?;
+        encode_labeled(&mut encoder, &listeners, FAILURES)
     }
 }
 
-/// Numbers that each listener has several of: name, help, what tells them apart, its values, and where the number of each is.
-type Families =
+/// A counter with an extra label: its name, help text, label name, label values and getter by index.
+type LabeledFamily =
     (&'static str, &'static str, &'static str, &'static [&'static str], fn(&Counters, usize) -> u64);
 
-const ANSWERS: Families = (
+const RESPONSES: LabeledFamily = (
     "fiberlb_answers",
     "Responses by status class, including locally generated ones",
     "class",
-    &CLASSES,
-    |counters, class| counters.answers[class].get(),
+    &STATUS_CLASSES,
+    |counters, class| counters.responses[class].get(),
 );
 
-const FAILURES: Families = (
+const FAILURES: LabeledFamily = (
     "fiberlb_failures",
     "Requests without a complete response from a member",
     "reason",
@@ -161,16 +163,16 @@ const FAILURES: Families = (
     |counters, reason| counters.failures[reason].get(),
 );
 
-/// Leaves out what has not happened.
-fn encode_each(
+/// Encodes a labeled counter, omitting the series that are 0.
+fn encode_labeled(
     encoder: &mut DescriptorEncoder<'_>,
-    listeners: &[(String, &Listed)],
-    (name, help, label, values, number): Families,
+    listeners: &[(String, &ListenerState)],
+    (name, help, label, values, get): LabeledFamily,
 ) -> Result<(), fmt::Error> {
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-    for (id, listed) in listeners {
+    for (id, state) in listeners {
         for (index, value) in values.iter().enumerate() {
-            let sum = listed.sum(|counters| number(counters, index));
+            let sum = state.sum(|counters| get(counters, index));
             if sum > 0 {
                 let labels = [("listener", id.as_str()), (label, *value)];
                 ConstCounter::new(sum).encode(family.encode_family(&labels)?)?;
@@ -188,15 +190,16 @@ mod tests {
 
     #[test]
     fn scrape_sums_over_the_workers_of_each_listener() {
-        let (board, id) = (Scoreboard::default(), Uuid::now_v7());
+        let scoreboard = Scoreboard::default();
+        let id = Uuid::now_v7();
         for worker in [0, 1, 1] {
-            let (_, counters) = board.listener(id, worker);
+            let (_, counters) = scoreboard.listener(id, worker);
             counters.requests.add(2);
-            counters.answered(204);
-            counters.failed(&Failure::NoMember);
+            counters.record_response(204);
+            counters.record_failure(&Failure::NoMember);
         }
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(board.clone()));
+        registry.register_collector(Box::new(scoreboard.clone()));
         let text = |registry: &Registry| {
             let mut text = String::new();
             encode(&mut text, registry).unwrap();
@@ -210,9 +213,9 @@ mod tests {
         ] {
             assert!(text(&registry).contains(&line), "{line} not in\n{}", text(&registry));
         }
-        let sums = board.sums()[&id];
+        let sums = scoreboard.sums()[&id];
         assert_eq!((sums.requests, sums.failures, sums.answers), (6, 3, [0, 3, 0, 0, 0, 0]));
-        board.follow(&Plan::default());
+        scoreboard.apply_plan(&Plan::default());
         assert!(!text(&registry).contains(&id.to_string()));
     }
 }

@@ -1,8 +1,8 @@
-//! The sockets at which clients connect: for each address one of each worker (`SO_REUSEPORT`), so that the kernel spreads the clients and
-//! the workers share nothing.
+//! The sockets of TCP listeners. Each address has one per worker (`SO_REUSEPORT`), so that the kernel
+//! distributes connections and the workers share nothing.
 //!
-//! They are bound here and not by the workers, so that one place knows what cannot be had, says so, and tries again. Those of an old process
-//! are taken over with the clients that wait in them.
+//! They are bound here instead of in the workers, so that bind failures are reported and retried in one
+//! place. A previous process's sockets are inherited together with their backlogs.
 
 use std::{
     collections::BTreeSet,
@@ -20,104 +20,109 @@ use super::errors::ListenerErrors;
 use super::port_probe::PortProbe;
 use crate::{plan::Plan, reports::Reports};
 
-/// Connections that wait in the kernel for each worker. It takes no more than `net.core.somaxconn` says.
+/// The listen backlog per worker. The kernel caps it at `net.core.somaxconn`.
 const BACKLOG: i32 = 4_096;
 
-/// The addresses of a plan, as far as they can be had.
+/// Binds the TCP addresses of the plan, and tracks those that failed.
 #[derive(Debug)]
-pub(super) struct Sockets {
+pub(super) struct TcpSockets {
     workers: usize,
     pub(super) bound: BTreeSet<SocketAddr>,
-    missing: BTreeSet<SocketAddr>,
+    unbound: BTreeSet<SocketAddr>,
     probe: PortProbe,
     errors: ListenerErrors,
-    /// Where the sockets of the old process come from, and those for the next one go.
+    /// Provides the previous process's sockets, and passes these on to the next.
     takeover: Takeover,
 }
 
-/// A socket of one worker, and the address by which the plan knows it.
-pub(super) type Bound = (SocketAddr, TcpListener);
+/// A listener address from the plan, with one worker's socket for it.
+pub(super) type BoundTcp = (SocketAddr, TcpListener);
 
-impl Sockets {
+impl TcpSockets {
     pub(super) fn new(workers: usize) -> Self {
         Self {
             workers,
             bound: BTreeSet::new(),
-            missing: BTreeSet::new(),
+            unbound: BTreeSet::new(),
             probe: PortProbe::default(),
             errors: ListenerErrors::default(),
             takeover: Takeover::default(),
         }
     }
 
-    /// Has sockets pass from one process to the next.
-    pub(super) fn pass_on(&mut self, takeover: Takeover) {
+    /// Enables passing sockets between processes.
+    pub(super) fn set_takeover(&mut self, takeover: Takeover) {
         self.takeover = takeover;
     }
 
-    /// Waits until the old process knows that it may go, and clients may be let in. The empty plan at the beginning is not enough for that, if
-    /// there are sockets to be taken over.
-    pub(super) async fn succeed(&self, plan: &Plan) {
+    /// Waits until the old process has acknowledged the takeover, so that connections may be accepted. The
+    /// initial empty plan does not trigger this while inherited sockets are unclaimed.
+    pub(super) async fn complete_takeover(&self, plan: &Plan) {
         if plan.version > Version::ABSENT || !self.takeover.has_more() {
             self.takeover.succeed().await;
         }
     }
 
-    /// Binds what a plan has and was not bound before, and returns it for each worker. What it has no more, the workers close.
-    pub(super) fn follow(&mut self, plan: &Plan, reports: &Reports) -> Vec<Vec<Bound>> {
-        let gone = self.bound.extract_if(.., |address| !plan.listeners.contains_key(address));
-        for address in gone {
-            self.takeover.forget(&name(address));
+    /// Binds the plan's new addresses, and returns the new sockets per worker. The workers close the sockets
+    /// of removed addresses.
+    pub(super) fn reconcile(&mut self, plan: &Plan, reports: &Reports) -> Vec<Vec<BoundTcp>> {
+        let removed = self.bound.extract_if(.., |address| !plan.listeners.contains_key(address));
+        for address in removed {
+            self.takeover.forget(&takeover_name(address));
             self.probe.release(address);
         }
-        self.missing.retain(|address| plan.listeners.contains_key(address));
-        let mut new: Vec<Vec<Bound>> = (0..self.workers).map(|_| Vec::new()).collect();
+        self.unbound.retain(|address| plan.listeners.contains_key(address));
+        let mut new_sockets: Vec<Vec<BoundTcp>> = (0..self.workers).map(|_| Vec::new()).collect();
         for address in plan.listeners.keys() {
             let listeners = plan.listeners_at(*address);
             if self.bound.contains(address) {
-                listeners.for_each(|listener| self.errors.tell(listener, plan, reports));
+                listeners.for_each(|listener| self.errors.report(listener, plan, reports));
                 continue;
             }
             match self.open(*address, plan.addresses.contains_key(&address.ip())) {
                 Ok(sockets) => {
-                    for (number, socket) in sockets.into_iter().enumerate() {
-                        new[number % self.workers].push((*address, socket));
+                    for (index, socket) in sockets.into_iter().enumerate() {
+                        new_sockets[index % self.workers].push((*address, socket));
                     }
                     self.bound.insert(*address);
-                    self.missing.remove(address);
+                    self.unbound.remove(address);
                     for listener in listeners {
-                        reports.listener(listener.id, None);
-                        self.errors.tell(listener, plan, reports);
+                        reports.set_listener_failure(listener.id, None);
+                        self.errors.report(listener, plan, reports);
                     }
                 }
                 Err(error) => {
-                    if self.missing.insert(*address) {
+                    if self.unbound.insert(*address) {
                         tracing::warn!(%address, %error, "could not bind a listener");
                     }
                     for listener in listeners {
-                        tell_unbound(listener.id, *address, &error, reports);
+                        report_bind_error(listener.id, *address, &error, reports);
                     }
                 }
             }
         }
-        new
+        new_sockets
     }
 
-    /// The sockets of an address, at least one for each worker. Those that the old process had are used, all of them: clients wait in each.
-    /// One that floats may be another machine's at the moment.
-    fn open(&self, address: SocketAddr, floats: bool) -> io::Result<Vec<TcpListener>> {
-        let taken = self.takeover.take(&name(address)).into_iter().map(TcpListener::from);
-        let mut sockets: Vec<TcpListener> = taken.collect();
+    /// Inherits or binds the sockets of an address, at least one per worker. Every inherited socket is used,
+    /// because each has a backlog. A floating address may currently be on another node.
+    fn open(&self, address: SocketAddr, is_floating: bool) -> io::Result<Vec<TcpListener>> {
+        let inherited = self.takeover.take(&takeover_name(address)).into_iter().map(TcpListener::from);
+        let mut sockets: Vec<TcpListener> = inherited.collect();
         if sockets.is_empty() {
             self.probe.ensure_free(address, Type::STREAM, &self.bound, &self.takeover)?;
-            sockets = if floats { bind_ahead(address, self.workers)? } else { bind(address, self.workers)? };
+            sockets = if is_floating {
+                bind_floating(address, self.workers)?
+            } else {
+                bind(address, self.workers)?
+            };
         }
-        self.takeover.keep(&name(address), &sockets);
-        // If there are more workers than before, some share one. A new socket would get clients at once, who are lost if this process dies
-        // before it has taken over.
+        self.takeover.keep(&takeover_name(address), &sockets);
+        // Additional workers share inherited sockets. A new socket would receive connections immediately, and
+        // they would be lost if this process died before completing the takeover.
         let count = sockets.len();
-        for number in count..self.workers {
-            match sockets[number % count].try_clone() {
+        for index in count..self.workers {
+            match sockets[index % count].try_clone() {
                 Ok(socket) => sockets.push(socket),
                 Err(error) => tracing::warn!(%address, %error, "a worker does not listen; the others do"),
             }
@@ -125,67 +130,67 @@ impl Sockets {
         Ok(sockets)
     }
 
-    /// Whether it is worth to try again.
-    pub(super) fn are_missing(&self) -> bool {
-        !self.missing.is_empty()
+    /// Whether some address failed to bind and should be retried.
+    pub(super) fn has_unbound(&self) -> bool {
+        !self.unbound.is_empty()
     }
 }
 
-/// What the sockets of an address are called from one process to the next.
-fn name(address: SocketAddr) -> String {
+/// The name under which an address's sockets are passed to the next process.
+fn takeover_name(address: SocketAddr) -> String {
     format!("listener {address}")
 }
 
-/// Binds as many sockets to one address.
+/// Binds `count` sockets to one address. `[::]` falls back to `0.0.0.0` on nodes without IPv6.
 fn bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
-    let all = |address: SocketAddr| (0..count).map(|_| listen(address)).collect::<io::Result<Vec<_>>>();
-    match all(address) {
-        Err(error) if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) && is_without_ipv6(&error) => {
-            all(SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())))
+    let bind_all = |address: SocketAddr| (0..count).map(|_| listen(address)).collect::<io::Result<Vec<_>>>();
+    match bind_all(address) {
+        Err(error) if address.ip() == IpAddr::V6(Ipv6Addr::UNSPECIFIED) && is_ipv6_unavailable(&error) => {
+            bind_all(SocketAddr::from((Ipv4Addr::UNSPECIFIED, address.port())))
         }
-        bound => bound,
+        result => result,
     }
 }
 
-/// The same, whether or not the machine has the address. So it serves at once when it gets it.
-fn bind_ahead(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
-    let ahead = |_number| {
-        let socket = prepare(address)?;
+/// Binds with `IP_FREEBIND`, so that the listener works as soon as the address moves to this node.
+fn bind_floating(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
+    let bind_one = |_index| {
+        let socket = new_socket(address)?;
         if address.is_ipv4() {
             socket.set_freebind_v4(true)?
         } else {
             socket.set_freebind_v6(true)?
         }
-        finish(socket, address)
+        bind_and_listen(socket, address)
     };
-    (0..count).map(ahead).collect()
+    (0..count).map(bind_one).collect()
 }
 
-pub(super) fn is_without_ipv6(error: &io::Error) -> bool {
+pub(super) fn is_ipv6_unavailable(error: &io::Error) -> bool {
     error.raw_os_error() == Some(EAFNOSUPPORT) || error.kind() == io::ErrorKind::AddrNotAvailable
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    finish(prepare(address)?, address)
+    bind_and_listen(new_socket(address)?, address)
 }
 
-fn prepare(address: SocketAddr) -> io::Result<Socket> {
+fn new_socket(address: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {
-        // `[::]` is for clients of IPv4 as well.
+        // `[::]` also serves IPv4 clients.
         socket.set_only_v6(!address.ip().is_unspecified())?;
     }
-    // A restart must not wait for connections of the last process to time out.
+    // A restart must not wait for the previous process's connections to leave `TIME_WAIT`.
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
-    // Connections take it over.
+    // Accepted connections inherit this option.
     socket.set_tcp_nodelay(true)?;
     socket.set_nonblocking(true)?;
     Ok(socket)
 }
 
-/// Ties the socket of a load balancer in a subnet to its interface, which PrismNET may not have made yet.
-pub(super) fn confine(socket: &Socket, address: SocketAddr) -> io::Result<()> {
+/// Binds the socket of a load balancer in a subnet to its interface, which PrismNET may not have created yet.
+pub(super) fn bind_to_interface(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     if let Some(interface) = prismnet_proto::hosts::alias_interface(address.ip()) {
         socket.set_freebind_v4(true)?;
         socket.bind_device_by_index_v4(std::num::NonZeroU32::new(interface))?;
@@ -193,24 +198,26 @@ pub(super) fn confine(socket: &Socket, address: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
-fn finish(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
-    confine(&socket, address)?;
+fn bind_and_listen(socket: Socket, address: SocketAddr) -> io::Result<TcpListener> {
+    bind_to_interface(&socket, address)?;
     socket.bind(&address.into())?;
     socket.listen(BACKLOG)?;
     Ok(socket.into())
 }
 
-/// Tells whoever wanted a listener why nobody can listen at its address.
-pub(super) fn tell_unbound(listener: Uuid, address: SocketAddr, error: &io::Error, reports: &Reports) {
-    match bar(address, error) {
-        Some(why) => reports.barred(listener, why),
-        None => reports.listener(listener, Some(format!("cannot listen on {address}: {error}"))),
+/// Reports a bind failure in the listener's status.
+pub(super) fn report_bind_error(listener: Uuid, address: SocketAddr, error: &io::Error, reports: &Reports) {
+    match permanent_bind_error(address, error) {
+        Some(reason) => reports.set_listener_barred(listener, reason),
+        None => reports.set_listener_failure(listener, Some(format!("cannot listen on {address}: {error}"))),
     }
 }
 
-/// What keeps the machine from an address, if that does not pass by itself as a lack of files does.
-fn bar(address: SocketAddr, error: &io::Error) -> Option<String> {
-    let (ip, port) = (address.ip(), address.port());
+/// Describes a bind error that needs an operator. Returns `None` for transient errors, such as too many open
+/// files.
+fn permanent_bind_error(address: SocketAddr, error: &io::Error) -> Option<String> {
+    let ip = address.ip();
+    let port = address.port();
     match error.kind() {
         io::ErrorKind::AddrInUse => Some(format!("port {port} is taken by another program")),
         io::ErrorKind::AddrNotAvailable => Some(format!("{ip} is not an address of this node")),
@@ -227,26 +234,26 @@ mod tests {
 
     use super::*;
 
-    fn any() -> SocketAddr {
+    fn ephemeral_address() -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, 0))
     }
 
     #[test]
-    fn all_workers_listen_at_the_same_address_and_other_programs_do_not() {
-        let first = listen(any()).unwrap();
+    fn port_is_shared_by_workers_but_not_with_other_programs() {
+        let first = listen(ephemeral_address()).unwrap();
         let address = first.local_addr().unwrap();
         let others = bind(address, 3).unwrap();
         assert!(others.iter().all(|socket| socket.local_addr().unwrap() == address));
 
-        let theirs = TcpListener::bind(any()).unwrap();
-        let error = bind(theirs.local_addr().unwrap(), 1).unwrap_err();
-        let why = bar(address, &error).unwrap();
-        assert!(why.ends_with("is taken by another program"), "{why}");
+        let foreign = TcpListener::bind(ephemeral_address()).unwrap();
+        let error = bind(foreign.local_addr().unwrap(), 1).unwrap_err();
+        let reason = permanent_bind_error(address, &error).unwrap();
+        assert!(reason.ends_with("is taken by another program"), "{reason}");
     }
 
     #[test]
-    fn connections_are_told_to_send_at_once() {
-        let socket = listen(any()).unwrap();
+    fn accepted_connections_inherit_nodelay() {
+        let socket = listen(ephemeral_address()).unwrap();
         socket.set_nonblocking(false).unwrap();
         let _client = TcpStream::connect(socket.local_addr().unwrap()).unwrap();
         assert!(socket.accept().unwrap().0.nodelay().unwrap());

@@ -1,4 +1,5 @@
-//! The data plane as clients and members see it: real sockets on 127.0.0.1, with the test at both ends.
+//! Black-box tests of the data plane over real sockets on 127.0.0.1. Each test acts as both client and
+//! member.
 
 mod answers;
 mod changes;

@@ -1,4 +1,4 @@
-//! Threads with a runtime of their own, on which nothing needs a lock.
+//! Threads that each run a single-threaded Tokio runtime, so that their tasks need no locks.
 
 use std::{io, thread};
 
@@ -7,24 +7,24 @@ use tokio::{
     sync::oneshot,
 };
 
-/// What becomes of a thread; an error of the receiver itself is a panic of the thread.
-pub(super) type Ended = oneshot::Receiver<io::Result<()>>;
+/// Completes when a thread exits. A receive error means that the thread panicked.
+pub(super) type ThreadExit = oneshot::Receiver<io::Result<()>>;
 
-/// Runs on a new thread what `begin` returns there.
-///
-/// # Errors
-/// The system gives no thread.
-pub(super) fn run<F>(name: String, begin: impl FnOnce() -> F + Send + 'static) -> io::Result<Ended>
+/// Spawns a thread that creates a future with `make_future` and runs it to completion.
+pub(super) fn spawn<F>(
+    name: String,
+    make_future: impl FnOnce() -> F + Send + 'static,
+) -> io::Result<ThreadExit>
 where
     F: Future<Output = ()> + 'static,
 {
-    let (end, ended) = oneshot::channel();
+    let (exit_sender, exit) = oneshot::channel();
     let body = move || {
         let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
-        let result = runtime.map(|runtime| runtime.block_on(async { begin().await }));
-        // Nobody listens any more if the process ends in a hurry.
-        drop(end.send(result));
+        let result = runtime.map(|runtime| runtime.block_on(async { make_future().await }));
+        // The receiver is gone if the process exits without draining.
+        drop(exit_sender.send(result));
     };
     thread::Builder::new().name(name).spawn(body)?;
-    Ok(ended)
+    Ok(exit)
 }

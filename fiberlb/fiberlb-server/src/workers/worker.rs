@@ -1,4 +1,4 @@
-//! One worker: a thread with its own sockets, its own connections to members, and its own way of taking turns among them.
+//! A worker: a thread with its own sockets, member connections and member selection state.
 
 mod datagrams;
 
@@ -21,117 +21,127 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{accept::admit, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::Bound};
+use super::{accept::accept_loop, datagrams::BoundUdp, scoreboard::Scoreboard, sockets::BoundTcp};
 use crate::{
     access_log::{LogBuffer, LogQueue},
     plan::{Listener, Plan},
-    proxy::{Frontend, Retries, Route, WorkerContext},
+    proxy::{Frontend, RetryBudget, Route, WorkerContext},
 };
 
-/// How long idle connections may stay when their door has closed. Whoever sends a request in this time gets an answer, and is told to go.
-const IDLE_TIME: Duration = Duration::from_secs(1);
+/// How long idle connections stay open after their frontend closes. A request in this period gets a response
+/// that closes the connection.
+const DRAIN_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a worker is told.
+/// A message from the coordinator to a worker.
 #[derive(Debug)]
-pub(super) enum Order {
-    /// Serve by this plan from now on, and say when that is so.
-    Serve {
+pub(super) enum WorkerCommand {
+    /// Apply a plan, and acknowledge it through `done`.
+    ApplyPlan {
         plan: Arc<Plan>,
-        /// Addresses that are new.
-        sockets: Vec<Bound>,
+        /// The sockets of newly bound addresses.
+        sockets: Vec<BoundTcp>,
         datagrams: Vec<BoundUdp>,
         done: oneshot::Sender<()>,
     },
-    /// Take nothing new, and end when all is done, or then.
-    End { until: Instant },
+    /// Stop accepting connections, and exit once they have drained or at `deadline`.
+    Drain { deadline: Instant },
 }
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    worker: Rc<WorkerContext>,
+    context: Rc<WorkerContext>,
     routes: Routes,
-    doors: BTreeMap<SocketAddr, Rc<Frontend>>,
-    /// The frontends of listeners with host names. They get their connections from the port's entry in `doors`.
+    tcp_frontends: BTreeMap<SocketAddr, Rc<Frontend>>,
+    /// The frontends of listeners with host names. They get their connections from the port's entry in
+    /// `tcp_frontends`.
     sites: BTreeMap<(SocketAddr, Uuid), Rc<Frontend>>,
-    /// Those for datagrams.
-    hatches: BTreeMap<SocketAddr, Rc<Frontend>>,
-    /// Doors in which somebody is still inside.
+    udp_frontends: BTreeMap<SocketAddr, Rc<Frontend>>,
+    /// Closed frontends that still have connections.
     closed: Vec<Rc<Frontend>>,
-    /// Tells when other members are down than before.
-    downs: watch::Receiver<()>,
+    /// Signals that the set of down members has changed.
+    health_changes: watch::Receiver<()>,
 }
 
-/// Makes the worker's [`Route`]s.
+/// Builds the worker's [`Route`]s, and holds the state that outlives them.
 #[derive(Debug)]
 struct Routes {
-    worker: usize,
-    board: Scoreboard,
+    worker_index: usize,
+    scoreboard: Scoreboard,
     seed: u64,
-    /// By pools. They go on when the pool changes.
-    turns: HashMap<Uuid, Rc<RefCell<SelectionState>>>,
-    /// By projects.
-    retries: HashMap<String, Rc<Retries>>,
+    /// The member selection state by pool ID, preserved across changes to the pool.
+    selections: HashMap<Uuid, Rc<RefCell<SelectionState>>>,
+    /// By project.
+    retries: HashMap<String, Rc<RetryBudget>>,
     log: LogQueue,
     /// By project.
     log_buffers: HashMap<String, Rc<LogBuffer>>,
 }
 
 impl Worker {
-    /// The worker with this number. `seed` is a random number that all workers of the process have.
+    /// Creates worker number `index`. `seed` is a random value shared by all workers of the process.
     pub(super) fn new(
-        number: usize,
+        index: usize,
         seed: u64,
-        board: Scoreboard,
+        scoreboard: Scoreboard,
         log: LogQueue,
-        worker: Rc<WorkerContext>,
-        downs: watch::Receiver<()>,
+        context: Rc<WorkerContext>,
+        health_changes: watch::Receiver<()>,
     ) -> Self {
-        let seed = seed.wrapping_add(number as u64);
+        let seed = seed.wrapping_add(index as u64);
         let routes = Routes {
-            worker: number,
-            board,
+            worker_index: index,
+            scoreboard,
             seed,
-            turns: HashMap::new(),
+            selections: HashMap::new(),
             retries: HashMap::new(),
             log,
             log_buffers: HashMap::new(),
         };
-        let (doors, hatches) = (BTreeMap::new(), BTreeMap::new());
-        Self { worker, routes, doors, sites: BTreeMap::new(), hatches, closed: Vec::new(), downs }
+        let tcp_frontends = BTreeMap::new();
+        let udp_frontends = BTreeMap::new();
+        Self {
+            context,
+            routes,
+            tcp_frontends,
+            sites: BTreeMap::new(),
+            udp_frontends,
+            closed: Vec::new(),
+            health_changes,
+        }
     }
 
-    /// Serves until it is told to end, or nobody tells it anything any more.
-    pub(super) async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
-        let mut seconds = interval(Duration::from_secs(1));
+    /// Runs until it has drained or the command channel closes.
+    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<WorkerCommand>) {
+        let mut ticks = interval(Duration::from_secs(1));
         loop {
             tokio::select! {
-                order = orders.recv() => match order {
-                    Some(Order::Serve { plan, sockets, datagrams, done }) => {
-                        self.serve_datagrams(&plan, datagrams);
-                        self.serve(&plan, sockets);
-                        // If nobody waits for it, the process is ending.
+                command = commands.recv() => match command {
+                    Some(WorkerCommand::ApplyPlan { plan, sockets, datagrams, done }) => {
+                        self.apply_udp_plan(&plan, datagrams);
+                        self.apply_plan(&plan, sockets);
+                        // The receiver is gone only if the process is exiting.
                         _ = done.send(());
                     }
-                    Some(Order::End { until }) => return self.end(until, orders).await,
+                    Some(WorkerCommand::Drain { deadline }) => return self.drain(deadline, commands).await,
                     None => return,
                 },
-                _ = seconds.tick() => self.tick(),
+                _ = ticks.tick() => self.tick(),
             }
         }
     }
 
     /// Housekeeping, once a second.
     fn tick(&mut self) {
-        self.worker.tick();
-        self.closed.retain(|door| !door.is_empty());
-        // Without anybody who checks them, members stay as they are.
-        if self.downs.has_changed().unwrap_or_default() {
-            self.downs.mark_unchanged();
-            self.doors
+        self.context.tick();
+        self.closed.retain(|frontend| !frontend.is_empty());
+        // An error means that the health checker has exited, so health no longer changes.
+        if self.health_changes.has_changed().unwrap_or_default() {
+            self.health_changes.mark_unchanged();
+            self.tcp_frontends
                 .values()
                 .chain(self.sites.values())
                 .chain(&self.closed)
-                .for_each(|door| door.look_at_members());
+                .for_each(|frontend| frontend.check_down_members());
         }
         self.routes.log_buffers.retain(|_, buffer| {
             buffer.flush();
@@ -139,31 +149,33 @@ impl Worker {
         });
     }
 
-    /// Opens new doors before it closes old ones.
-    fn serve(&mut self, plan: &Plan, sockets: Vec<Bound>) {
+    /// Applies a plan to the TCP frontends, opening new ones before closing old ones.
+    fn apply_plan(&mut self, plan: &Plan, sockets: Vec<BoundTcp>) {
         for (address, socket) in sockets {
-            let opened = plan.listeners.get(&address).map(|listener| self.open(address, listener, socket));
-            if let Some(Err(error)) = opened {
+            let result = plan.listeners.get(&address).map(|listener| self.open(address, listener, socket));
+            if let Some(Err(error)) = result {
                 tracing::error!(%address, %error, "one worker cannot listen; the others do");
             }
         }
-        let Self { worker, routes, doors, sites, closed, .. } = self;
-        doors.retain(|address, door| keep(door, plan.listeners.get(address), worker, routes, closed));
-        sites.retain(|key, frontend| keep(frontend, plan.sites.get(key), worker, routes, closed));
+        let Self { context, routes, tcp_frontends, sites, closed, .. } = self;
+        tcp_frontends.retain(|address, frontend| {
+            update_or_close(frontend, plan.listeners.get(address), context, routes, closed)
+        });
+        sites.retain(|key, frontend| update_or_close(frontend, plan.sites.get(key), context, routes, closed));
         for (key, listener) in &plan.sites {
             sites.entry(*key).or_insert_with(|| Frontend::new(key.0.port(), routes.route(listener)));
         }
         let mut routed = HashMap::new();
         let site_frontends = sites.iter().map(|((address, _), frontend)| (address, frontend));
-        for (address, frontend) in doors.iter().chain(site_frontends) {
+        for (address, frontend) in tcp_frontends.iter().chain(site_frontends) {
             let router = plan.routers.get(address);
             frontend.set_router(router.cloned());
             if router.is_some() {
                 routed.insert(frontend.route().listener.id, Rc::clone(frontend));
             }
         }
-        worker.frontends.replace(routed);
-        routes.turns.retain(|pool, _| plan.pools.contains_key(pool));
+        context.frontends.replace(routed);
+        routes.selections.retain(|pool, _| plan.pools.contains_key(pool));
     }
 
     fn open(
@@ -173,74 +185,91 @@ impl Worker {
         socket: std::net::TcpListener,
     ) -> io::Result<()> {
         let socket = TcpListener::from_std(socket)?;
-        // There are several sockets if the process before this one had more workers.
+        // A frontend has several sockets if the previous process had more workers.
         let open = || Frontend::new(address.port(), self.routes.route(listener));
-        let door = self.doors.entry(address).or_insert_with(open);
-        drop(spawn_local(admit(socket, Rc::clone(door), door.enter(), Rc::clone(&self.worker))));
+        let frontend = self.tcp_frontends.entry(address).or_insert_with(open);
+        drop(spawn_local(accept_loop(
+            socket,
+            Rc::clone(frontend),
+            frontend.register_connection(),
+            Rc::clone(&self.context),
+        )));
         Ok(())
     }
 
-    /// Ends when all clients have got their answers, or their time is over, or nobody waits for it.
-    async fn end(mut self, until: Instant, mut orders: mpsc::Receiver<Order>) {
-        let idle_time = IDLE_TIME.min(until.saturating_duration_since(Instant::now()) / 2);
-        let doors = || self.doors.values().chain(self.sites.values()).chain(self.hatches.values());
-        doors().for_each(|door| self.worker.close(door, idle_time));
-        let draining: Vec<_> = doors().chain(&self.closed).cloned().collect();
+    /// Closes all frontends. Returns when their connections have finished, `deadline` passes, or the command
+    /// channel closes.
+    async fn drain(mut self, deadline: Instant, mut commands: mpsc::Receiver<WorkerCommand>) {
+        let idle_time = DRAIN_IDLE_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+        let frontends =
+            || self.tcp_frontends.values().chain(self.sites.values()).chain(self.udp_frontends.values());
+        frontends().for_each(|frontend| self.context.close(frontend, idle_time));
+        let draining: Vec<_> = frontends().chain(&self.closed).cloned().collect();
         let ticks = async {
             loop {
                 sleep(Duration::from_secs(1)).await;
                 self.tick();
             }
         };
-        let emptied = async {
-            for door in draining {
-                door.emptied().await;
+        let drained = async {
+            for frontend in draining {
+                frontend.drained().await;
             }
         };
         tokio::select! {
-            () = emptied => {}
+            () = drained => {}
             () = ticks => {}
-            () = sleep_until(until) => tracing::warn!("drain timeout expired; closing the remaining connections"),
-            _ = orders.recv() => {}
+            () = sleep_until(deadline) => tracing::warn!("drain timeout expired; closing the remaining connections"),
+            _ = commands.recv() => {}
         }
     }
 }
 
-/// Has an open door go by its listener; without one it closes, and this returns false.
-fn keep(
-    door: &Rc<Frontend>,
+/// Updates a frontend's route from its listener. If the listener is gone, closes the frontend and returns
+/// false.
+fn update_or_close(
+    frontend: &Rc<Frontend>,
     listener: Option<&Arc<Listener>>,
-    worker: &WorkerContext,
+    context: &WorkerContext,
     routes: &mut Routes,
     closed: &mut Vec<Rc<Frontend>>,
 ) -> bool {
     let Some(listener) = listener else {
-        worker.close(door, IDLE_TIME);
-        closed.push(Rc::clone(door));
+        context.close(frontend, DRAIN_IDLE_TIMEOUT);
+        closed.push(Rc::clone(frontend));
         return false;
     };
-    if !Arc::ptr_eq(&door.route().listener, listener) {
-        door.change(routes.route(listener));
+    if !Arc::ptr_eq(&frontend.route().listener, listener) {
+        frontend.set_route(routes.route(listener));
     }
     true
 }
 
 impl Routes {
-    /// What becomes of the requests of a listener from now on.
+    /// Builds the route of a listener, including those of its policies' pools.
     fn route(&mut self, listener: &Arc<Listener>) -> Rc<Route> {
         let seed = self.seed;
-        let turn = listener.pool.as_ref().map(|pool| {
-            let begin = || Rc::new(RefCell::new(pool.members.turn(seed)));
-            Rc::clone(self.turns.entry(pool.id).or_insert_with(begin))
+        let selection = listener.pool.as_ref().map(|pool| {
+            let new_state = || Rc::new(RefCell::new(pool.members.selection_state(seed)));
+            Rc::clone(self.selections.entry(pool.id).or_insert_with(new_state))
         });
-        let (room, counters) = self.board.listener(listener.id, self.worker);
+        let (connection_limit, counters) = self.scoreboard.listener(listener.id, self.worker_index);
         let pools = listener.handling.pools.iter();
-        let others = pools.map(|pool| (pool.id, self.route(&Arc::new(listener.answered_by(pool))))).collect();
+        let policy_routes =
+            pools.map(|pool| (pool.id, self.route(&Arc::new(listener.with_pool(pool))))).collect();
         let retries = Rc::clone(self.retries.entry(listener.tenant.project.clone()).or_default());
         let log = listener.handling.access_log.then(|| {
             let buffer = self.log_buffers.entry(listener.tenant.project.clone());
             Rc::clone(buffer.or_insert_with_key(|project| Rc::new(self.log.buffer(project))))
         });
-        Rc::new(Route { log, listener: Arc::clone(listener), turn, others, room, retries, counters })
+        Rc::new(Route {
+            log,
+            listener: Arc::clone(listener),
+            selection,
+            policy_routes,
+            connection_limit,
+            retries,
+            counters,
+        })
     }
 }

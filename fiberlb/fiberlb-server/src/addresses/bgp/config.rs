@@ -1,4 +1,4 @@
-//! `[bgp]` of the configuration: who the machine is to its routers, and where they are.
+//! The `[bgp]` configuration section: the node's BGP identity and its routers.
 
 use std::{
     collections::BTreeSet,
@@ -10,40 +10,41 @@ use std::{
 use photon_runtime::{ConfigError, Secret, read_text};
 use serde::{Deserialize, Serialize};
 
-/// Less means "for ever" to BGP, or is nothing at all. More would be an hour without a machine.
+/// In BGP, 0 disables the hold timer, and 1 and 2 are invalid. Above the maximum, a failed node would go
+/// unnoticed for over an hour.
 const HOLD_TIME_S: RangeInclusive<u16> = 3..=3_600;
-/// What the kernel takes (`TCP_MD5SIG_MAXKEYLEN`).
+/// The kernel's limit (`TCP_MD5SIG_MAXKEYLEN`).
 const PASSWORD_BYTES: RangeInclusive<usize> = 1..=80;
 const NEIGHBORS_MAX: usize = 16;
-/// Numbers that stand for no autonomous system (RFC 7607, RFC 6793, RFC 7300).
-const NO_AS: [u32; 4] = [0, 23_456, 65_535, u32::MAX];
+/// Reserved AS numbers (RFC 7607, RFC 6793, RFC 7300).
+const RESERVED_ASNS: [u32; 4] = [0, 23_456, 65_535, u32::MAX];
 
-/// `[bgp]`
+/// The `[bgp]` configuration section.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct BgpConfig {
-    /// The autonomous system of the machine.
+    /// The node's AS number.
     #[serde(rename = "as")]
     pub asn: u32,
-    /// What tells the machine from others of the same system. Default: its IPv4 address in the router's network.
+    /// The BGP identifier, unique within the AS. Defaults to the node's IPv4 address on the router's network.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub router_id: Option<Ipv4Addr>,
-    /// How long a router waits for a sign of life before it takes the machine for dead.
+    /// How long a router waits for a message before it considers the node dead.
     pub hold_time_s: u16,
-    /// The routers.
+    /// The routers to peer with.
     pub neighbors: Vec<NeighborConfig>,
 }
 
-/// `[[bgp.neighbors]]`
+/// One `[[bgp.neighbors]]` entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NeighborConfig {
-    /// Where the router listens.
+    /// The router's address.
     pub address: IpAddr,
-    /// Its autonomous system.
+    /// The router's AS number.
     #[serde(rename = "as")]
     pub asn: u32,
-    /// The password that both sides know (TCP MD5, RFC 2385), alone in a file.
+    /// A file that contains only the shared TCP MD5 password (RFC 2385).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
 }
@@ -55,9 +56,9 @@ impl Default for BgpConfig {
 }
 
 impl BgpConfig {
-    /// Checks what the types do not say.
+    /// Validates the section's values.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
-        if NO_AS.contains(&self.asn) {
+        if RESERVED_ASNS.contains(&self.asn) {
             let accepted = "the number of an autonomous system, such as 64512";
             return Err(ConfigError::invalid("bgp.as", self.asn.to_string(), accepted));
         }
@@ -74,10 +75,10 @@ impl BgpConfig {
             let accepted = format!("1 to {NEIGHBORS_MAX} routers, each under [[bgp.neighbors]]");
             return Err(ConfigError::invalid("bgp.neighbors", format!("{count} of them"), accepted));
         }
-        let mut known = BTreeSet::new();
+        let mut addresses = BTreeSet::new();
         for neighbor in &self.neighbors {
             neighbor.check()?;
-            if !known.insert(neighbor.address.to_canonical()) {
+            if !addresses.insert(neighbor.address.to_canonical()) {
                 let found = format!("\"{}\" twice", neighbor.address);
                 return Err(ConfigError::invalid("bgp.neighbors.address", found, "each router once"));
             }
@@ -96,10 +97,11 @@ impl NeighborConfig {
         let address = self.address.to_canonical();
         let is_link_local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
         if address.is_unspecified() || address.is_multicast() || address.is_loopback() || is_link_local {
-            let (found, accepted) = (format!("\"{address}\""), "the address of a router, such as 10.0.0.1");
+            let found = format!("\"{address}\"");
+            let accepted = "the address of a router, such as 10.0.0.1";
             return Err(ConfigError::invalid("bgp.neighbors.address", found, accepted));
         }
-        if NO_AS.contains(&self.asn) {
+        if RESERVED_ASNS.contains(&self.asn) {
             let found = format!("{} for {address}", self.asn);
             let accepted = "the number of the router's autonomous system, such as 64513";
             return Err(ConfigError::invalid("bgp.neighbors.as", found, accepted));
@@ -133,10 +135,10 @@ mod tests {
     }
 
     #[test]
-    fn wrong_values_are_named_with_what_would_be_right() {
+    fn errors_name_the_key_and_accepted_values() {
         type Change = fn(&mut BgpConfig);
         config("10.0.0.1").check().unwrap();
-        let refused = |change: Change| {
+        let error_for = |change: Change| {
             let mut config = config("fd00::1");
             change(&mut config);
             config.check().unwrap_err().to_string()
@@ -152,17 +154,17 @@ mod tests {
             }),
         ];
         for (message, change) in cases {
-            assert!(refused(change).starts_with(message), "{}", refused(change));
+            assert!(error_for(change).starts_with(message), "{}", error_for(change));
         }
-        for wrong in ["0.0.0.0", "127.0.0.1", "224.0.0.5", "fe80::1", "::ffff:127.0.0.1"] {
-            assert!(config(wrong).check().is_err(), "{wrong}");
+        for invalid in ["0.0.0.0", "127.0.0.1", "224.0.0.5", "fe80::1", "::ffff:127.0.0.1"] {
+            assert!(config(invalid).check().is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn password_is_the_line_of_its_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("password");
+    fn password_file_must_hold_one_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("password");
         let mut config = config("10.0.0.1");
         config.neighbors[0].password_file = Some(file.clone());
         assert!(
@@ -171,9 +173,9 @@ mod tests {
         fs::write(&file, "hunter2 \r\n").unwrap();
         let neighbors = config.neighbors().unwrap();
         assert_eq!(neighbors[0].1.as_ref().map(Secret::expose), Some("hunter2 "));
-        for wrong in ["\n", "two\nlines\n", &"x".repeat(81)] {
-            fs::write(&file, wrong).unwrap();
-            assert!(config.neighbors().unwrap_err().to_string().contains("at most 80 bytes"), "{wrong}");
+        for invalid in ["\n", "two\nlines\n", &"x".repeat(81)] {
+            fs::write(&file, invalid).unwrap();
+            assert!(config.neighbors().unwrap_err().to_string().contains("at most 80 bytes"), "{invalid}");
         }
     }
 }

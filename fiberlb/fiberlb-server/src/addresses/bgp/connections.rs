@@ -1,7 +1,7 @@
-//! The connections to routers, which the next process of the machine gets as they are.
+//! The TCP connections to routers, which a successor process inherits.
 //!
-//! A router forgets all addresses of a machine when their connection ends, and sends its clients elsewhere, who lose theirs. So it must not
-//! end because a program is replaced.
+//! When a connection closes, the router drops all of the node's routes and reroutes its clients, which breaks
+//! their connections. A BGP connection must therefore survive the replacement of the process.
 
 use std::{
     collections::BTreeMap,
@@ -15,23 +15,22 @@ use photon_runtime::Takeover;
 use socket2::SockRef;
 use tokio::net::TcpStream;
 
-/// What the connections are called from one process to the next.
+/// The name under which the sockets are handed over.
 const NAME: &str = "routers";
 
-/// Clones know the same connections.
+/// The open router connections. Clones share their state.
 #[derive(Debug, Clone)]
 pub(super) struct Connections {
     takeover: Takeover,
-    /// By the addresses of the routers.
-    open: Arc<Mutex<BTreeMap<IpAddr, Line>>>,
+    /// Keyed by router address.
+    open: Arc<Mutex<BTreeMap<IpAddr, RouterConnection>>>,
 }
 
-/// A connection to a router.
 #[derive(Debug)]
-struct Line {
+struct RouterConnection {
     stream: Arc<TcpStream>,
-    /// The next process has got it.
-    is_given: bool,
+    /// The successor process has a copy of the socket.
+    is_handed_over: bool,
 }
 
 impl Connections {
@@ -39,53 +38,56 @@ impl Connections {
         Self { takeover, open: Arc::default() }
     }
 
-    /// Those of the old process that are still open, by the addresses of their routers. They are there once, and only until that process goes.
+    /// Takes the old process's open connections, keyed by router address. They can only be taken once, before
+    /// that process exits.
     pub(super) fn inherited(&self) -> BTreeMap<IpAddr, StdStream> {
         let streams = self.takeover.take(NAME).into_iter().map(StdStream::from);
         streams.filter_map(|stream| Some((stream.peer_addr().ok()?.ip(), stream))).collect()
     }
 
-    /// The next process gets this connection, if it comes while that is open.
-    pub(super) fn keep(&self, router: IpAddr, stream: &Arc<TcpStream>) {
+    /// Registers a connection, so that a successor process inherits it if it is still open.
+    pub(super) fn register(&self, router: IpAddr, stream: &Arc<TcpStream>) {
         self.change(|open| {
-            if open.get(&router).is_none_or(|line| !Arc::ptr_eq(&line.stream, stream)) {
-                open.insert(router, Line { stream: Arc::clone(stream), is_given: false });
+            if open.get(&router).is_none_or(|connection| !Arc::ptr_eq(&connection.stream, stream)) {
+                open.insert(router, RouterConnection { stream: Arc::clone(stream), is_handed_over: false });
             }
         });
     }
 
-    /// Another process is about to take over, and gets the connections that are open now.
-    pub(super) fn give(&self) {
-        self.change(|open| open.values_mut().for_each(|line| line.is_given = true));
+    /// Records that a starting successor process receives the currently open connections.
+    pub(super) fn mark_handed_over(&self) {
+        self.change(|open| open.values_mut().for_each(|connection| connection.is_handed_over = true));
     }
 
-    /// Whether the next process has the connection to a router that is open now. It knows nothing of one that was made after it came.
-    pub(super) fn is_given(&self, router: IpAddr) -> bool {
-        self.open().get(&router).is_some_and(|line| line.is_given)
+    /// Whether the successor has the current connection to `router`. It does not have one that was opened
+    /// after it started.
+    pub(super) fn is_handed_over(&self, router: IpAddr) -> bool {
+        self.open().get(&router).is_some_and(|connection| connection.is_handed_over)
     }
 
-    /// Ends a connection, whoever else knows it.
+    /// Unregisters a connection and shuts it down, even if another process shares it.
     pub(super) fn end(&self, router: IpAddr, stream: &TcpStream) {
         self.change(|open| drop(open.remove(&router)));
-        shut(router, stream);
+        shut_down(router, stream);
     }
 
-    fn change(&self, change: impl FnOnce(&mut BTreeMap<IpAddr, Line>)) {
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<IpAddr, RouterConnection>)) {
         let mut open = self.open();
         change(&mut open);
-        self.takeover.keep(NAME, &open.values().map(|line| &*line.stream).collect::<Vec<_>>());
+        self.takeover.keep(NAME, &open.values().map(|connection| &*connection.stream).collect::<Vec<_>>());
     }
 
-    fn open(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Line>> {
-        // The map is whole whatever panics.
+    fn open(&self) -> MutexGuard<'_, BTreeMap<IpAddr, RouterConnection>> {
+        // A panic cannot leave the map inconsistent.
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Ends a connection to a router, also if another process has it open.
+/// Shuts down a connection to a router, even if another process has the socket open.
 ///
-/// While that process works to its end, the router would else wait for the hold time, and take no other connection of the machine until then.
-pub(super) fn shut<S: AsFd>(router: IpAddr, stream: &S) {
+/// Otherwise the connection would stay open while that process drains. The router would wait for its hold
+/// timer, and reject new connections from this node until then.
+pub(super) fn shut_down<S: AsFd>(router: IpAddr, stream: &S) {
     if let Err(error) = SockRef::from(stream).shutdown(Shutdown::Both)
         && error.kind() != io::ErrorKind::NotConnected
     {

@@ -8,35 +8,35 @@ use std::{
 use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 
-/// An address of the machine.
+/// An address on one of this node's interfaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Own {
+struct LocalAddress {
     interface: String,
     address: IpAddr,
-    /// It is in a network with others. Addresses of load balancers are not.
+    /// Whether its subnet has other addresses. Virtual IPs have a host mask, so theirs does not.
     has_neighbors: bool,
 }
 
-/// The addresses of both kinds by which a router reaches the machine, if it is connected with this one of them.
+/// The IPv4 and IPv6 next hops for a session whose local address is `local`.
 pub(super) fn next_hops(local: IpAddr) -> io::Result<(Option<Ipv4Addr>, Option<Ipv6Addr>)> {
-    let own = getifaddrs()?.filter_map(|found| {
-        let address = ip(found.address.as_ref()?)?;
-        let mask = found.netmask.as_ref().and_then(ip);
-        let has_neighbors = mask.is_some_and(|mask| mask != everything(address));
-        Some(Own { interface: found.interface_name, address, has_neighbors })
+    let local_addresses = getifaddrs()?.filter_map(|entry| {
+        let address = ip(entry.address.as_ref()?)?;
+        let mask = entry.netmask.as_ref().and_then(ip);
+        let has_neighbors = mask.is_some_and(|mask| mask != host_mask(address));
+        Some(LocalAddress { interface: entry.interface_name, address, has_neighbors })
     });
-    Ok(choose(&own.collect::<Vec<_>>(), local))
+    Ok(choose(&local_addresses.collect::<Vec<_>>(), local))
 }
 
 /// The node's link-local address on the interface that shares a subnet with the router.
 pub(super) fn link_local(router: IpAddr) -> Option<Ipv6Addr> {
     let subnets: Vec<_> = getifaddrs()
         .ok()?
-        .filter_map(|found| {
-            Some((
-                found.interface_name,
-                IpNet::with_netmask(ip(&found.address?)?, ip(&found.netmask?)?).ok()?,
-            ))
+        .filter_map(|entry| {
+            let address = ip(&entry.address?)?;
+            let netmask = ip(&entry.netmask?)?;
+            let subnet = IpNet::with_netmask(address, netmask).ok()?;
+            Some((entry.interface_name, subnet))
         })
         .collect();
     let (shared, _) = subnets.iter().find(|(_, subnet)| subnet.contains(&router))?;
@@ -46,10 +46,15 @@ pub(super) fn link_local(router: IpAddr) -> Option<Ipv6Addr> {
     })
 }
 
-fn choose(own: &[Own], local: IpAddr) -> (Option<Ipv4Addr>, Option<Ipv6Addr>) {
-    let interface = own.iter().find(|own| own.address == local).map(|own| &own.interface);
-    let beside = own.iter().filter(|own| own.has_neighbors && Some(&own.interface) == interface);
-    let addresses = || [local].into_iter().chain(beside.clone().map(|own| own.address));
+fn choose(local_addresses: &[LocalAddress], local: IpAddr) -> (Option<Ipv4Addr>, Option<Ipv6Addr>) {
+    let interface = local_addresses
+        .iter()
+        .find(|candidate| candidate.address == local)
+        .map(|candidate| &candidate.interface);
+    let same_interface = local_addresses
+        .iter()
+        .filter(|candidate| candidate.has_neighbors && Some(&candidate.interface) == interface);
+    let addresses = || [local].into_iter().chain(same_interface.clone().map(|candidate| candidate.address));
     let ipv4 = addresses().find_map(|address| match address {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
@@ -61,8 +66,8 @@ fn choose(own: &[Own], local: IpAddr) -> (Option<Ipv4Addr>, Option<Ipv6Addr>) {
     (ipv4, ipv6)
 }
 
-/// The mask of a network that has one address alone.
-fn everything(address: IpAddr) -> IpAddr {
+/// The /32 or /128 netmask for the address's family.
+fn host_mask(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => Ipv4Addr::BROADCAST.into(),
         IpAddr::V6(_) => Ipv6Addr::from_bits(u128::MAX).into(),
@@ -79,8 +84,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_of_the_other_kind_are_those_of_the_same_interface() {
-        let own = [
+    fn other_family_next_hop_comes_from_same_interface() {
+        let local_addresses = [
             ("lo", "127.0.0.1", true),
             ("lo", "2001:db8::1", false),
             ("eth0", "10.0.0.200", false),
@@ -90,23 +95,23 @@ mod tests {
             ("eth0", "fd00:1::11", true),
             ("eth1", "10.1.0.11", true),
         ];
-        let own = own.map(|(interface, address, has_neighbors)| Own {
+        let local_addresses = local_addresses.map(|(interface, address, has_neighbors)| LocalAddress {
             interface: interface.to_owned(),
             address: address.parse().unwrap(),
             has_neighbors,
         });
-        let chosen = |local: &str| {
-            let (ipv4, ipv6) = choose(&own, local.parse().unwrap());
+        let hops_for = |local: &str| {
+            let (ipv4, ipv6) = choose(&local_addresses, local.parse().unwrap());
             [ipv4.map(|address| address.to_string()), ipv6.map(|address| address.to_string())]
         };
         let both = ["10.0.0.11", "fd00:1::11"].map(|address| Some(address.to_owned()));
-        assert_eq!(chosen("10.0.0.11"), both);
-        assert_eq!(chosen("fd00:1::11"), both);
-        assert_eq!(chosen("10.1.0.11"), [Some("10.1.0.11".to_owned()), None]);
+        assert_eq!(hops_for("10.0.0.11"), both);
+        assert_eq!(hops_for("fd00:1::11"), both);
+        assert_eq!(hops_for("10.1.0.11"), [Some("10.1.0.11".to_owned()), None]);
     }
 
     #[test]
-    fn machine_knows_its_addresses() {
+    fn next_hops_include_local_address() {
         let (ipv4, _) = next_hops(Ipv4Addr::LOCALHOST.into()).unwrap();
         assert_eq!(ipv4, Some(Ipv4Addr::LOCALHOST));
     }

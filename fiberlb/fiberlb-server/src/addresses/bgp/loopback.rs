@@ -1,7 +1,7 @@
-//! The machine's loopback interface, on which there are the addresses that all machines have.
+//! Assigns the anycast addresses to the loopback interface.
 //!
-//! Each address is lent to it for some seconds, and lent again for as long as it is served. So the interface forgets what a process that was
-//! killed has left there. What is there for good is somebody else's, and never touched.
+//! Each address has a lifetime of a few seconds and is renewed while it is served, so the kernel removes the
+//! addresses of a killed process. Permanent addresses were not added by FiberLB and are never modified.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,73 +12,74 @@ use std::{
 
 use super::super::netlink;
 
-/// What the kernel calls the interface, on every machine (`LOOPBACK_IFINDEX`).
+/// The loopback interface's index, which is the same on every host (`LOOPBACK_IFINDEX`).
 const INTERFACE: u32 = 1;
-const LENT_FOR_S: u32 = 10;
-pub(super) const LENT_AGAIN_EVERY: Duration = Duration::from_secs(3);
+const ADDRESS_LIFETIME_S: u32 = 10;
+pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Default)]
 pub(super) struct Loopback {
-    /// The addresses that are served, and whether each is lent.
-    has: BTreeMap<IpAddr, bool>,
-    /// Those that the interface does not take. Each is complained about once.
-    refused: BTreeSet<IpAddr>,
+    /// The served addresses, each with whether it is one of our expiring ones instead of a permanent one.
+    assigned: BTreeMap<IpAddr, bool>,
+    /// The addresses that could not be added. Each failure is logged once.
+    failed: BTreeSet<IpAddr>,
 }
 
-/// The addresses that are lent to the interface, by whichever process.
-pub(super) fn lent() -> io::Result<BTreeSet<IpAddr>> {
-    let there = netlink::list(INTERFACE)?;
-    Ok(there.into_iter().filter_map(|(address, is_lent)| is_lent.then_some(address)).collect())
+/// The expiring addresses on the interface, regardless of which process added them.
+pub(super) fn expiring_addresses() -> io::Result<BTreeSet<IpAddr>> {
+    let existing = netlink::list(INTERFACE)?;
+    Ok(existing.into_iter().filter_map(|(address, is_expiring)| is_expiring.then_some(address)).collect())
 }
 
 impl Loopback {
-    /// Has the interface have these addresses and no others of ours. `is_due`: it is time to lend them again.
-    pub(super) fn keep(&mut self, wanted: &BTreeSet<IpAddr>, is_due: bool) {
-        for (address, is_lent) in self.has.extract_if(.., |address, _| !wanted.contains(address)) {
-            if is_lent && let Err(error) = netlink::remove(INTERFACE, address) {
+    /// Adds the `desired` addresses and removes our others. If `is_due`, also renews the existing ones.
+    pub(super) fn reconcile(&mut self, desired: &BTreeSet<IpAddr>, is_due: bool) {
+        for (address, is_expiring) in self.assigned.extract_if(.., |address, _| !desired.contains(address)) {
+            if is_expiring && let Err(error) = netlink::remove(INTERFACE, address) {
                 tracing::warn!(%address, %error, "could not remove an address from loopback; it will expire");
             }
         }
-        self.refused.retain(|address| wanted.contains(address));
-        let is_kept = |address: &IpAddr| !is_due && self.has.contains_key(address);
-        let due: Vec<IpAddr> = wanted.iter().copied().filter(|address| !is_kept(address)).collect();
+        self.failed.retain(|address| desired.contains(address));
+        let is_current = |address: &IpAddr| !is_due && self.assigned.contains_key(address);
+        let due: Vec<IpAddr> = desired.iter().copied().filter(|address| !is_current(address)).collect();
         if due.is_empty() {
             return;
         }
-        let there = match netlink::list(INTERFACE) {
-            Ok(there) => there,
-            // Without knowing whose they are, they are left as they are until the next time.
+        let existing = match netlink::list(INTERFACE) {
+            Ok(existing) => existing,
+            // Permanent addresses cannot be identified without the list, so change nothing until the next
+            // call.
             Err(error) => {
                 tracing::warn!(%error, "could not list the loopback addresses");
                 return;
             }
         };
         for address in due {
-            let lent = match there.get(&address) {
+            let result = match existing.get(&address) {
                 Some(false) => Ok(false),
-                _ => netlink::renew(INTERFACE, address, LENT_FOR_S).map(|()| true),
+                _ => netlink::renew(INTERFACE, address, ADDRESS_LIFETIME_S).map(|()| true),
             };
-            self.note(address, lent);
+            self.record_result(address, result);
         }
     }
 
-    fn note(&mut self, address: IpAddr, lent: io::Result<bool>) {
-        match lent {
-            Ok(is_lent) => {
-                self.has.insert(address, is_lent);
-                self.refused.remove(&address);
+    fn record_result(&mut self, address: IpAddr, result: io::Result<bool>) {
+        match result {
+            Ok(is_expiring) => {
+                self.assigned.insert(address, is_expiring);
+                self.failed.remove(&address);
             }
             Err(error) => {
-                self.has.remove(&address);
-                if self.refused.insert(address) {
+                self.assigned.remove(&address);
+                if self.failed.insert(address) {
                     tracing::warn!(%address, %error, "could not add an address to loopback; CAP_NET_ADMIN is required");
                 }
             }
         }
     }
 
-    /// The addresses that are there.
-    pub(super) fn has(&self) -> BTreeSet<IpAddr> {
-        self.has.keys().copied().collect()
+    /// The served addresses that are on the interface.
+    pub(super) fn assigned(&self) -> BTreeSet<IpAddr> {
+        self.assigned.keys().copied().collect()
     }
 }

@@ -1,6 +1,8 @@
-//! Has the kernel sign all that a connection sends by a password, and take nothing else from the other side (RFC 2385).
+//! TCP MD5 signatures (RFC 2385): the kernel signs every outgoing segment with a password, and drops incoming
+//! ones without a valid signature.
 //!
-//! There is no safe function for this option. What keeps it safe: the kernel reads as much as it is told, from memory that is there.
+//! The socket option has no safe binding. The call is sound because the kernel only reads the given length
+//! from a live buffer.
 #![expect(unsafe_code, reason = "TCP_MD5SIG has no safe binding")]
 
 use std::{
@@ -13,29 +15,30 @@ use nix::libc::{self, AF_INET, AF_INET6, IPPROTO_TCP, TCP_MD5SIG};
 use photon_runtime::Secret;
 use zeroize::Zeroizing;
 
-/// `struct tcp_md5sig` (linux/tcp.h), and where its parts begin: a whole `sockaddr_storage`, flags, the password's length, an interface.
+/// The size of `struct tcp_md5sig` (linux/tcp.h). Its layout is a `sockaddr_storage`, flags, the key length,
+/// an interface index, and the key.
 const OPTION_BYTES: usize = 216;
-const KEY_LENGTH: usize = 130;
-const KEY: usize = 136;
+const KEY_LENGTH_OFFSET: usize = 130;
+const KEY_OFFSET: usize = 136;
 
-/// Has a socket that is not connected yet share a password with this router.
-pub(super) fn share_password(socket: BorrowedFd<'_>, router: IpAddr, password: &Secret) -> io::Result<()> {
+/// Sets the password for `router` on a socket that is not connected yet.
+pub(super) fn set_password(socket: BorrowedFd<'_>, router: IpAddr, password: &Secret) -> io::Result<()> {
     let option = option(router, password.expose().as_bytes())?;
     let bytes = libc::socklen_t::try_from(option.len()).map_err(io::Error::other)?;
     // SAFETY: the pointer and the length are those of `option`, which lives until the call returns.
-    let done = unsafe {
+    let status = unsafe {
         libc::setsockopt(socket.as_raw_fd(), IPPROTO_TCP, TCP_MD5SIG, option.as_ptr().cast(), bytes)
     };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 fn option(router: IpAddr, password: &[u8]) -> io::Result<Zeroizing<[u8; OPTION_BYTES]>> {
     let mut option = Zeroizing::new([0; OPTION_BYTES]);
     let too_long = || io::Error::new(io::ErrorKind::InvalidInput, "the password is too long");
-    option.get_mut(KEY..KEY + password.len()).ok_or_else(too_long)?.copy_from_slice(password);
+    option.get_mut(KEY_OFFSET..KEY_OFFSET + password.len()).ok_or_else(too_long)?.copy_from_slice(password);
     let length = u16::try_from(password.len()).map_err(io::Error::other)?;
-    option[KEY_LENGTH..KEY_LENGTH + 2].copy_from_slice(&length.to_ne_bytes());
-    // `struct sockaddr_in` and `sockaddr_in6`. The port makes no difference.
+    option[KEY_LENGTH_OFFSET..KEY_LENGTH_OFFSET + 2].copy_from_slice(&length.to_ne_bytes());
+    // `struct sockaddr_in` or `sockaddr_in6`. The kernel ignores the port.
     let family = if router.is_ipv4() { AF_INET } else { AF_INET6 };
     let family = u16::try_from(family).map_err(io::Error::other)?;
     option[..2].copy_from_slice(&family.to_ne_bytes());
@@ -51,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn option_has_everything_in_its_place() {
+    fn option_matches_kernel_layout() {
         let option = option("10.0.0.1".parse().unwrap(), b"hunter2").unwrap();
         assert_eq!(option[..8], [&2_u16.to_ne_bytes()[..], &[0, 0, 10, 0, 0, 1]].concat());
         assert_eq!(option[128..136], [&[0, 0][..], &7_u16.to_ne_bytes(), &[0; 4]].concat());

@@ -1,6 +1,7 @@
-//! A router, and the session with it: connects, says which addresses the machine has, and tries again when the session is over.
+//! The session with one router: connects, advertises the node's addresses, and reconnects when the session
+//! ends.
 //!
-//! It is always the machine that connects. Nobody listens for routers here, so that there are never two connections between the same two.
+//! The node always initiates the connection and never listens, so there are no connection collisions.
 
 use std::{
     collections::BTreeSet,
@@ -23,33 +24,34 @@ use tokio::{
 };
 
 use super::{
-    connections::{Connections, shut},
+    connections::{Connections, shut_down},
     hops::{link_local, next_hops},
     md5,
     status::SessionStatus,
 };
 
-/// How long a router may take until there is a connection.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
-/// Pauses after sessions that have failed in a row. The last one stays.
-const PAUSES_S: [u64; 5] = [1, 2, 4, 8, 15];
-/// A session that is over sooner has failed as well. Some routers accept each one and then end it, and move all clients every time.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The reconnect delays after consecutive failures. The last one repeats.
+const BACKOFF_S: [u64; 5] = [1, 2, 4, 8, 15];
+/// A session that ends sooner than this counts as a failure. Some routers accept each session and then close
+/// it, rerouting all clients every time.
 const STEADY_AFTER: Duration = Duration::from_secs(60);
-/// So a router that takes nothing from further away takes this machine's packets (RFC 5082), and one that is far away gets them.
+/// The TTL of outgoing packets. It satisfies routers that enforce GTSM (RFC 5082), and reaches multihop
+/// peers.
 const HOPS_MAX: u32 = 255;
 const READ_BYTES: usize = 32 << 10;
-/// What the operators of a router read.
-const FAREWELL: &str = "FiberLB is shutting down";
+/// The shutdown communication for the router's operators.
+const SHUTDOWN_MESSAGE: &str = "FiberLB is shutting down";
 
-/// The addresses of which routers are to know.
+/// The addresses to advertise.
 pub(super) type Addresses = BTreeSet<IpAddr>;
 
-/// Who speaks with whom.
+/// The settings for both ends of a session.
 #[derive(Debug, Clone)]
-pub(super) struct Pair {
-    /// The machine's autonomous system.
+pub(super) struct Peering {
+    /// The node's AS number.
     pub(super) own_asn: u32,
-    /// `None`: its IPv4 address in the router's network.
+    /// The BGP identifier. Defaults to the node's IPv4 address on the router's network.
     pub(super) own_id: Option<Ipv4Addr>,
     pub(super) hold_time_s: u16,
     pub(super) router: SocketAddr,
@@ -59,121 +61,128 @@ pub(super) struct Pair {
 
 #[derive(Debug)]
 pub(super) struct Neighbor {
-    pair: Pair,
-    lines: Connections,
-    standing: SessionStatus,
-    talk: Option<Talk>,
-    /// Sessions in a row that have failed.
+    peering: Peering,
+    connections: Connections,
+    status: SessionStatus,
+    active: Option<ActiveSession>,
+    /// The number of consecutive failed sessions.
     failures: usize,
 }
 
 /// A session with its connection.
 #[derive(Debug)]
-struct Talk {
+struct ActiveSession {
     stream: Arc<TcpStream>,
     session: Session,
-    /// From when on the session counts.
-    began: Instant,
+    /// The epoch for the session's times.
+    started_at: Instant,
     buffer: Box<[u8]>,
 }
 
-/// Why there is no session.
+/// The reason why a session is down.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// One side has ended it, and said why.
+    /// One side ended the session with a NOTIFICATION.
     Ended(SessionEnd),
-    /// The router has closed the connection without a word.
+    /// The router closed the connection without a NOTIFICATION.
     Closed,
-    /// There is no connection, for this reason.
+    /// The connection failed for this reason.
     Broken(String),
 }
 
 impl Neighbor {
-    pub(super) fn new(pair: Pair, lines: Connections, standing: SessionStatus) -> Self {
-        Self { pair, lines, standing, talk: None, failures: 0 }
+    pub(super) fn new(peering: Peering, connections: Connections, status: SessionStatus) -> Self {
+        Self { peering, connections, status, active: None, failures: 0 }
     }
 
     pub(super) fn address(&self) -> IpAddr {
-        self.pair.router.ip()
+        self.peering.router.ip()
     }
 
-    /// Goes on with the session of the old process, in which the router was told these addresses. False: it cannot, and the session is over.
-    pub(super) fn resume(&mut self, stream: StdStream, left: Handover, told: &Addresses) -> bool {
-        let resumed = || {
-            let speaker = self.pair.speaker(stream.local_addr()?.ip())?;
-            let session = Session::resume(speaker, self.pair.router_asn, left, told.clone(), Duration::ZERO);
+    /// Resumes the old process's session, which has announced `advertised`. If that is not possible, shuts
+    /// the connection down and returns false.
+    pub(super) fn resume(&mut self, stream: StdStream, handover: Handover, advertised: &Addresses) -> bool {
+        let try_resume = || {
+            let speaker = self.peering.speaker(stream.local_addr()?.ip())?;
+            let session = Session::resume(
+                speaker,
+                self.peering.router_asn,
+                handover,
+                advertised.clone(),
+                Duration::ZERO,
+            );
             let Some(session) = session else { return Ok(None) };
-            Ok::<_, io::Error>(Some(Talk::new(TcpStream::from_std(stream.try_clone()?)?, session)))
+            Ok::<_, io::Error>(Some(ActiveSession::new(TcpStream::from_std(stream.try_clone()?)?, session)))
         };
-        self.talk = resumed().ok().flatten();
-        match &self.talk {
-            Some(talk) => self.lines.keep(self.pair.router.ip(), &talk.stream),
-            None => shut(self.pair.router.ip(), &stream),
+        self.active = try_resume().ok().flatten();
+        match &self.active {
+            Some(active) => self.connections.register(self.peering.router.ip(), &active.stream),
+            None => shut_down(self.peering.router.ip(), &stream),
         }
-        self.talk.is_some()
+        self.active.is_some()
     }
 
-    /// Has the router know the addresses. When this is dropped, the session stays as it is.
+    /// Keeps the router up to date with `addresses`. Dropping the future leaves the session intact.
     pub(super) async fn run(&mut self, mut addresses: watch::Receiver<Addresses>) -> Infallible {
         loop {
-            let failure = self.speak(&mut addresses).await;
-            if self.talk.as_ref().is_some_and(|talk| talk.began.elapsed() >= STEADY_AFTER) {
+            let failure = self.run_session(&mut addresses).await;
+            if self.active.as_ref().is_some_and(|active| active.started_at.elapsed() >= STEADY_AFTER) {
                 self.failures = 0;
             }
-            self.hang_up();
-            self.standing.fail(failure);
-            let pause = PAUSES_S[self.failures.min(PAUSES_S.len() - 1)];
+            self.disconnect();
+            self.status.fail(failure);
+            let backoff_s = BACKOFF_S[self.failures.min(BACKOFF_S.len() - 1)];
             self.failures += 1;
-            sleep(Duration::from_secs(pause)).await;
+            sleep(Duration::from_secs(backoff_s)).await;
         }
     }
 
-    /// Until the session is over; returns why.
-    async fn speak(&mut self, addresses: &mut watch::Receiver<Addresses>) -> Failure {
-        let talk = match &mut self.talk {
-            Some(talk) => talk,
-            none => match self.pair.connect().await {
-                Ok(talk) => none.insert(talk),
+    /// Runs one session, connecting first if necessary. Returns the reason why it ended.
+    async fn run_session(&mut self, addresses: &mut watch::Receiver<Addresses>) -> Failure {
+        let active = match &mut self.active {
+            Some(active) => active,
+            none => match self.peering.connect().await {
+                Ok(active) => none.insert(active),
                 Err(error) => return explain(&error),
             },
         };
-        self.lines.keep(self.pair.router.ip(), &talk.stream);
-        talk.session.announce(&addresses.borrow_and_update());
+        self.connections.register(self.peering.router.ip(), &active.stream);
+        active.session.announce(&addresses.borrow_and_update());
         loop {
-            if let Err(error) = talk.step(addresses).await {
+            if let Err(error) = active.step(addresses).await {
                 return explain(&error);
             }
-            if let Some(end) = talk.session.end() {
+            if let Some(end) = active.session.end() {
                 return Failure::Ended(end.clone());
             }
-            if talk.session.is_established() {
-                self.standing.succeed(talk.session.gap());
+            if active.session.is_established() {
+                self.status.succeed(active.session.missing_capability());
             }
         }
     }
 
-    /// Ends the session in order, if there is one. The router sends no more clients.
+    /// Closes the session gracefully, if there is one. The router then stops sending traffic.
     pub(super) fn end(&mut self) {
-        if let Some(talk) = &mut self.talk {
-            talk.session.close(FAREWELL);
+        if let Some(active) = &mut self.active {
+            active.session.close(SHUTDOWN_MESSAGE);
         }
-        self.hang_up();
+        self.disconnect();
     }
 
-    /// Leaves the session to the next process, which takes it that the router was told these addresses. `None`: there is none that anybody could
-    /// go on with.
-    pub(super) fn hand_over(&mut self, known: &Addresses) -> Option<(IpAddr, Handover)> {
-        // The router may have ended the session of which that process knows, and this one has begun another since. If it did not end, nobody would
-        // speak there, and the router would wait for the hold time.
-        let is_known = self.lines.is_given(self.pair.router.ip());
-        let left = self.talk.as_mut().filter(|_| is_known).and_then(|talk| {
-            // They may have changed since the router was last spoken to.
-            talk.session.announce(known);
-            talk.write().ok()?;
-            talk.session.hand_over()
+    /// Returns the state for the successor process, which assumes that `advertised` has been announced. If
+    /// the session cannot be resumed, closes it and returns `None`.
+    pub(super) fn hand_over(&mut self, advertised: &Addresses) -> Option<(IpAddr, Handover)> {
+        // This process may have reconnected since the successor received the sockets. The new session must
+        // then be closed: no process would serve it, and the router would wait for its hold timer.
+        let is_handed_over = self.connections.is_handed_over(self.peering.router.ip());
+        let handover = self.active.as_mut().filter(|_| is_handed_over).and_then(|active| {
+            // The addresses may have changed since the last UPDATE.
+            active.session.announce(advertised);
+            active.write().ok()?;
+            active.session.hand_over()
         });
-        match left {
-            Some(left) => Some((self.address(), left)),
+        match handover {
+            Some(handover) => Some((self.address(), handover)),
             None => {
                 self.end();
                 None
@@ -181,75 +190,78 @@ impl Neighbor {
         }
     }
 
-    fn hang_up(&mut self) {
-        if let Some(mut talk) = self.talk.take() {
-            // Why it is over. A router that does not read will find out by itself.
-            drop(talk.write());
-            self.lines.end(self.pair.router.ip(), &talk.stream);
+    fn disconnect(&mut self) {
+        if let Some(mut active) = self.active.take() {
+            // Try to send the pending NOTIFICATION. A router that is not reading will notice the close
+            // anyway.
+            drop(active.write());
+            self.connections.end(self.peering.router.ip(), &active.stream);
         }
     }
 }
 
-impl Pair {
-    async fn connect(&self) -> io::Result<Talk> {
+impl Peering {
+    async fn connect(&self) -> io::Result<ActiveSession> {
         let socket = Socket::new(Domain::for_address(self.router), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_nonblocking(true)?;
         match self.router {
             SocketAddr::V4(_) => socket.set_ttl_v4(HOPS_MAX)?,
             SocketAddr::V6(_) => socket.set_unicast_hops_v6(HOPS_MAX)?,
         }
-        // A router that lives and reads nothing would never learn that an address is gone.
-        let unread = Duration::from_secs(self.hold_time_s.into()) * 3;
-        socket.set_tcp_user_timeout(Some(unread))?;
+        // Without this timeout, a router that is alive but not reading would never see a withdrawal.
+        let user_timeout = Duration::from_secs(self.hold_time_s.into()) * 3;
+        socket.set_tcp_user_timeout(Some(user_timeout))?;
         if let Some(password) = &self.password {
-            let shared = md5::share_password(socket.as_fd(), self.router.ip(), password);
-            shared
+            let result = md5::set_password(socket.as_fd(), self.router.ip(), password);
+            result
                 .map_err(|error| io::Error::other(format!("could not set the TCP MD5 password: {error}")))?;
         }
         let connecting = TcpSocket::from_std_stream(socket.into()).connect(self.router);
-        let stream = timeout(CONNECTED_WITHIN, connecting).await??;
+        let stream = timeout(CONNECT_TIMEOUT, connecting).await??;
         let speaker = self.speaker(stream.local_addr()?.ip())?;
-        Ok(Talk::new(stream, Session::new(speaker, self.router_asn, Duration::ZERO)))
+        Ok(ActiveSession::new(stream, Session::new(speaker, self.router_asn, Duration::ZERO)))
     }
 
-    /// Who the machine is to the router, if this is its end of their connection.
+    /// The speaker configuration for a connection with the local address `local`.
     fn speaker(&self, local: IpAddr) -> io::Result<Speaker> {
         let (next_hop_v4, next_hop_v6) = next_hops(local)?;
-        let without = || io::Error::other("this node has no IPv4 address on that network; set bgp.router_id");
-        let id = self.own_id.or(next_hop_v4).ok_or_else(without)?;
+        let no_router_id =
+            || io::Error::other("this node has no IPv4 address on that network; set bgp.router_id");
+        let id = self.own_id.or(next_hop_v4).ok_or_else(no_router_id)?;
         Ok(Speaker { asn: self.own_asn, id, hold_time_s: self.hold_time_s, next_hop_v4, next_hop_v6 })
     }
 }
 
-impl Talk {
+impl ActiveSession {
     fn new(stream: TcpStream, session: Session) -> Self {
         let session =
             session.with_link_local(stream.peer_addr().ok().and_then(|router| link_local(router.ip())));
         let buffer = vec![0; READ_BYTES].into();
-        Self { stream: Arc::new(stream), session, began: Instant::now(), buffer }
+        Self { stream: Arc::new(stream), session, started_at: Instant::now(), buffer }
     }
 
-    /// Sends what is to be sent, waits for something to happen, and takes it.
+    /// Sends pending output, then waits for and handles the next event.
     async fn step(&mut self, addresses: &mut watch::Receiver<Addresses>) -> io::Result<()> {
         if let Err(error) = self.write() {
-            // The router may have said why.
+            // The router may have sent a NOTIFICATION before closing.
             self.read()?;
             return if self.session.end().is_some() { Ok(()) } else { Err(error) };
         }
         let is_all_sent = self.session.output().is_empty();
         let interest = if is_all_sent { Interest::READABLE } else { Interest::READABLE | Interest::WRITABLE };
-        let due = self.began + self.session.due();
+        let deadline = self.started_at + self.session.due();
         tokio::select! {
             ready = self.stream.ready(interest) => {
                 ready?;
             }
-            // Without anybody who tells of more, the process is ending.
+            // A closed channel is ignored: the process is shutting down.
             Ok(()) = addresses.changed() => self.session.announce(&addresses.borrow_and_update()),
-            () = sleep_until(due) => {}
+            () = sleep_until(deadline) => {}
         }
-        // Also after a pause of the process: what has arrived meanwhile shows that the router lives.
+        // Read before running the timers. If the process was paused, queued input shows that the router is
+        // alive.
         self.read()?;
-        self.session.tick(self.began.elapsed());
+        self.session.tick(self.started_at.elapsed());
         Ok(())
     }
 
@@ -257,7 +269,7 @@ impl Talk {
         match self.stream.try_read(&mut self.buffer) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(bytes) => {
-                self.session.receive(&self.buffer[..bytes], self.began.elapsed());
+                self.session.receive(&self.buffer[..bytes], self.started_at.elapsed());
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),
@@ -277,7 +289,7 @@ impl Talk {
     }
 }
 
-/// What a connection that failed means, and what to look at.
+/// Converts an I/O error into a failure with a troubleshooting hint.
 fn explain(error: &io::Error) -> Failure {
     use io::ErrorKind as Kind;
     Failure::Broken(match error.kind() {

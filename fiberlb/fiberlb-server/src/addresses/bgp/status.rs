@@ -11,7 +11,7 @@ use prometheus_client::{
 use super::neighbor::Failure;
 use crate::{metadata::addresses::RouterRecord, reports::Reports};
 
-/// 1 for each router that listens, and 0 for the others.
+/// A gauge per router: 1 if the session is established, otherwise 0.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sessions(Family<[(&'static str, String); 1], Gauge>);
 
@@ -27,29 +27,30 @@ pub(super) struct SessionStatus {
     router: IpAddr,
     reports: Reports,
     sessions: Sessions,
-    told: Option<RouterRecord>,
-    /// The router has said what is wrong, or what it has said was wrong.
+    reported: Option<RouterRecord>,
+    /// The last failure had a specific BGP reason, from either side.
     is_explained: bool,
 }
 
 impl SessionStatus {
     pub(super) fn new(router: IpAddr, reports: Reports, sessions: Sessions) -> Self {
-        Self { router, reports, sessions, told: None, is_explained: false }
+        Self { router, reports, sessions, reported: None, is_explained: false }
     }
 
-    /// The router listens, and knows all addresses but for a gap.
-    pub(super) fn succeed(&mut self, gap: Option<MissingCapability>) {
-        let message = gap.map_or_else(|| "up".to_owned(), |gap| format!("up, but {gap}"));
-        self.tell(true, message);
+    /// Reports an established session. `missing` explains why some addresses cannot be advertised.
+    pub(super) fn succeed(&mut self, missing: Option<MissingCapability>) {
+        let message = missing.map_or_else(|| "up".to_owned(), |missing| format!("up, but {missing}"));
+        self.report(true, message);
     }
 
-    /// There is no session.
+    /// Reports that the session is down.
     pub(super) fn fail(&mut self, failure: Failure) {
-        let was_up = self.told.as_ref().is_some_and(|told| told.is_up);
-        let (why, is_explained) = match failure {
+        let was_up = self.reported.as_ref().is_some_and(|reported| reported.is_up);
+        let (reason, is_explained) = match failure {
             Failure::Ended(end) => (end.to_string(), true),
-            Failure::Broken(why) => (why, false),
-            // Some routers say once what is wrong, and then close each connection for a minute.
+            Failure::Broken(reason) => (reason, false),
+            // Keep the reason. Some routers send one NOTIFICATION, and then close every connection for a
+            // minute.
             Failure::Closed if self.is_explained => return,
             Failure::Closed if was_up => ("the peer closed the connection".to_owned(), false),
             Failure::Closed => (
@@ -58,22 +59,23 @@ impl SessionStatus {
             ),
         };
         self.is_explained = is_explained;
-        self.tell(false, format!("down: {why}"));
+        self.report(false, format!("down: {reason}"));
     }
 
-    fn tell(&mut self, is_up: bool, message: String) {
-        let now = RouterRecord { is_up, message };
-        if self.told.as_ref() == Some(&now) {
+    fn report(&mut self, is_up: bool, message: String) {
+        let record = RouterRecord { is_up, message };
+        if self.reported.as_ref() == Some(&record) {
             return;
         }
-        let (router, state) = (self.router, &now.message);
+        let router = self.router;
+        let state = &record.message;
         match is_up {
             true => tracing::info!(%router, state, "BGP session established"),
             false => tracing::warn!(%router, state, "BGP session is down"),
         }
         self.sessions.0.get_or_create(&[("router", router.to_string())]).set(is_up.into());
-        self.reports.router(router, now.clone());
-        self.told = Some(now);
+        self.reports.set_router_state(router, record.clone());
+        self.reported = Some(record);
     }
 }
 
@@ -84,23 +86,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reason_stays_while_the_router_says_nothing() {
+    fn silent_close_keeps_previous_reason() {
         let reports = Reports::default();
-        let (router, news) = ("10.0.0.1".parse().unwrap(), reports.subscribe());
-        let mut standing = SessionStatus::new(router, reports, Sessions::default());
-        let said = || {
-            let record = news.borrow().record().routers[&router].clone();
+        let router = "10.0.0.1".parse().unwrap();
+        let node_state = reports.subscribe();
+        let mut status = SessionStatus::new(router, reports, Sessions::default());
+        let reported = || {
+            let record = node_state.borrow().record().routers[&router].clone();
             (record.is_up, record.message)
         };
-        standing.fail(Failure::Broken("there is no way to it".to_owned()));
-        standing.fail(Failure::Closed);
-        assert!(said().1.ends_with("configured as its neighbor?"));
-        standing.fail(Failure::Ended(SessionEnd::OtherAs { found: 1, expected: 2 }));
-        standing.fail(Failure::Closed);
-        assert_eq!(said(), (false, "down: the peer is in AS 1, expected 2".to_owned()));
-        standing.succeed(Some(MissingCapability::Untaken(Kind::V6)));
-        assert!(said().0 && said().1.starts_with("up, but the peer does not accept IPv6"));
-        standing.succeed(None);
-        assert_eq!(said(), (true, "up".to_owned()));
+        status.fail(Failure::Broken("no route to host".to_owned()));
+        status.fail(Failure::Closed);
+        assert!(reported().1.ends_with("configured as its neighbor?"));
+        status.fail(Failure::Ended(SessionEnd::OtherAs { found: 1, expected: 2 }));
+        status.fail(Failure::Closed);
+        assert_eq!(reported(), (false, "down: the peer is in AS 1, expected 2".to_owned()));
+        status.succeed(Some(MissingCapability::Untaken(Kind::V6)));
+        assert!(reported().0 && reported().1.starts_with("up, but the peer does not accept IPv6"));
+        status.succeed(None);
+        assert_eq!(reported(), (true, "up".to_owned()));
     }
 }

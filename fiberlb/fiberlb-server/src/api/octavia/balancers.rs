@@ -19,95 +19,96 @@ use super::{
     views,
 };
 use crate::{
-    api::Place,
+    api::ResourceRef,
     editor::{CreateBalancer, DeleteBalancer, UpdateBalancer},
     metadata::keys::Kind,
 };
 
 const KIND: &str = "loadbalancer";
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
+pub(super) async fn list(State(octavia): State<Octavia>, context: RequestContext) -> Result<Answer, Fault> {
     let (_, pools) = octavia.api.editor.address_pools().await?;
-    let shown = |standing: ResourceStatus<'_>| vec![views::balancer(standing, &pools)];
-    octavia.listed(&visit, "loadbalancers", shown).await
+    let render = |status: ResourceStatus<'_>| vec![views::balancer(status, &pools)];
+    octavia.list_response(&context, "loadbalancers", render).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
+    let caller = context.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
-    let named = fields.said("project_id")?.or(fields.said("tenant_id")?).unwrap_or_default();
-    let project = octavia.home(&visit, &caller, &named).await?;
-    let spec = octavia.placed(specs::balancer(fields)?).await?;
+    let requested_project =
+        fields.non_empty_text("project_id")?.or(fields.non_empty_text("tenant_id")?).unwrap_or_default();
+    let project = octavia.resolve_project(&context, &caller, &requested_project).await?;
+    let spec = octavia.select_address_pool(specs::balancer(fields)?).await?;
     let change = CreateBalancer { spec: &spec };
-    let ((id, founded), version) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
-    let place = Place { project, id };
-    octavia.api.try_balancer(&caller, &place, &founded, version).await?;
-    octavia.balancer(&visit, &place).await.map(created)
+    let ((id, new_balancer), version) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
+    let resource = ResourceRef { project, id };
+    octavia.api.verify_or_roll_back_balancer(&caller, &resource, &new_balancer, version).await?;
+    octavia.balancer_response(&context, &resource).await.map(created)
 }
 
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
-    octavia.balancer(&visit, &place).await
+    let resource = octavia.find(&context, &context.caller(Action::Read)?, Kind::Balancer, &id).await?;
+    octavia.balancer_response(&context, &resource).await
 }
 
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let place = octavia.find(&visit, &caller, Kind::Balancer, &id).await?;
+    let caller = context.caller(Action::Write)?;
+    let resource = octavia.find(&context, &caller, Kind::Balancer, &id).await?;
     let spec = specs::balancer(Fields::read(KIND, &body)?)?;
-    let change = UpdateBalancer { id: place.id, spec: &spec, expected: Version::ABSENT };
-    octavia.api.editor.edit(&place.project, &caller.author(), &change).await?;
-    octavia.balancer(&visit, &place).await
+    let change = UpdateBalancer { id: resource.id, spec: &spec, expected: Version::ABSENT };
+    octavia.api.editor.edit(&resource.project, &caller.author(), &change).await?;
+    octavia.balancer_response(&context, &resource).await
 }
 
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let Place { project, id } = octavia.find(&visit, &caller, Kind::Balancer, &id).await?;
-    let cascades = visit.query.is("cascade");
+    let caller = context.caller(Action::Write)?;
+    let ResourceRef { project, id } = octavia.find(&context, &caller, Kind::Balancer, &id).await?;
+    let cascades = context.query.is("cascade");
     let change = DeleteBalancer { id, expected: Version::ABSENT, cascades };
-    let deleted = octavia.api.delete_all(&project, &caller, &change).await.map_err(Fault::from);
-    // Octavia finds it malformed to delete a load balancer that has listeners or pools.
-    let deleted = deleted.map_err(|fault| match fault.is(StatusCode::CONFLICT) {
-        true => fault.with(StatusCode::BAD_REQUEST),
+    let result = octavia.api.delete_all(&project, &caller, &change).await.map_err(Fault::from);
+    // Octavia returns 400, not 409, if the load balancer still has listeners or pools.
+    let result = result.map_err(|fault| match fault.has_status(StatusCode::CONFLICT) {
+        true => fault.with_status(StatusCode::BAD_REQUEST),
         false => fault,
     });
-    deleted.map(|_version| StatusCode::NO_CONTENT)
+    result.map(|_version| StatusCode::NO_CONTENT)
 }
 
-/// `/status`: the load balancer and all that it has.
+/// `/status`: the status tree of the load balancer.
 pub(super) async fn status(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
-    let site = octavia.site(&place.project, place.id).await?;
-    Ok(Answer(StatusCode::OK, views::statuses(site.standing())))
+    let resource = octavia.find(&context, &context.caller(Action::Read)?, Kind::Balancer, &id).await?;
+    let lookup = octavia.look_up_balancer(&resource.project, resource.id).await?;
+    Ok(Answer(StatusCode::OK, views::statuses(lookup.status())))
 }
 
-/// `/failover`: machines take over from each other by themselves, so there is nothing to do.
+/// `/failover`: a no-op, because nodes fail over automatically.
 pub(super) async fn fail_over(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let place = octavia.find(&visit, &visit.caller(Action::Admin)?, Kind::Balancer, &id).await?;
-    octavia.site(&place.project, place.id).await?;
+    let resource = octavia.find(&context, &context.caller(Action::Admin)?, Kind::Balancer, &id).await?;
+    octavia.look_up_balancer(&resource.project, resource.id).await?;
     Ok(StatusCode::ACCEPTED)
 }

@@ -1,4 +1,4 @@
-//! `/v1/containers` of Barbican's API: certificates that are put together from secrets.
+//! Barbican's `/v1/containers`: certificates assembled from secrets.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,25 @@ use uuid::Uuid;
 
 use super::{
     Octavia,
-    enums::undone,
+    enums::unsupported_option,
     fault::Fault,
     fields::Fields,
     request::{Answer, RequestContext},
-    secrets::{common, page, reference, referred},
+    secrets::{common_fields, page, parse_reference, reference},
 };
 use crate::{
     editor::{JoinSecrets, Stored},
     metadata::records::CertificateRecord,
 };
 
-/// The only type of containers that listeners have a use for.
+/// The only container type that listeners use.
 const TYPE: &str = "certificate";
-/// What secrets are in one for.
+/// The roles that a secret can have in a container.
 const PURPOSES: [&str; 3] = ["certificate", "intermediates", "private_key"];
 
-fn shown(stored: &Stored<CertificateRecord>, address: &str) -> Value {
+fn render_container(stored: &Stored<CertificateRecord>, address: &str) -> Value {
     let secret = |(purpose, id): (&String, &Uuid)| json!({ "name": purpose, "secret_ref": reference(address, &id.to_string()) });
-    let mut container = common(stored);
+    let mut container = common_fields(stored);
     container["container_ref"] = reference(address, &stored.id.to_string()).into();
     container["type"] = TYPE.into();
     container["secret_refs"] = stored.record.parts.iter().map(secret).collect();
@@ -39,44 +39,46 @@ fn shown(stored: &Stored<CertificateRecord>, address: &str) -> Value {
     container
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
-    let certificates = octavia.certificates(&visit).await?;
+pub(super) async fn list(State(octavia): State<Octavia>, context: RequestContext) -> Result<Answer, Fault> {
+    let certificates = octavia.certificates(&context).await?;
     let containers = certificates.iter().filter(|stored| !stored.record.parts.is_empty());
-    let containers = containers.map(|stored| shown(stored, &visit.address)).collect();
-    Ok(page("containers", containers, &visit))
+    let containers = containers.map(|stored| render_container(stored, &context.address)).collect();
+    Ok(page("containers", containers, &context))
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let project = octavia.home(&visit, &caller, "").await?;
+    let caller = context.caller(Action::Write)?;
+    let project = octavia.resolve_project(&context, &caller, "").await?;
     let mut fields = Fields::whole("container", &body)?;
-    let kind = fields.needed("type")?;
+    let kind = fields.required_text("type")?;
     if kind != TYPE {
-        return Err(undone(&format!("containers of type {kind}")));
+        return Err(unsupported_option(&format!("containers of type {kind}")));
     }
-    let (name, mut parts) = (fields.text("name")?.unwrap_or_default(), BTreeMap::new());
+    let name = fields.text("name")?.unwrap_or_default();
+    let mut parts = BTreeMap::new();
     for mut secret in fields.list("secret_refs", "secret_ref")? {
-        let (purpose, secret) = (secret.needed("name")?, secret.needed("secret_ref")?);
+        let purpose = secret.required_text("name")?;
+        let secret = secret.required_text("secret_ref")?;
         if !PURPOSES.contains(&purpose.as_str()) {
-            return Err(undone(&format!("{purpose} of a container")));
+            return Err(unsupported_option(&format!("{purpose} of a container")));
         }
-        parts.insert(purpose, referred("secret_ref", &secret)?);
+        parts.insert(purpose, parse_reference("secret_ref", &secret)?);
     }
     let change = JoinSecrets { name: &name, parts: &parts };
     let ((id, _), _) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
-    let reference = reference(&visit.address, &id.to_string());
+    let reference = reference(&context.address, &id.to_string());
     Ok(Answer(StatusCode::CREATED, json!({ "container_ref": reference })))
 }
 
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let stored = octavia.certificate(&visit, &id).await?;
-    Ok(Answer(StatusCode::OK, shown(&stored, &visit.address)))
+    let stored = octavia.certificate(&context, &id).await?;
+    Ok(Answer(StatusCode::OK, render_container(&stored, &context.address)))
 }

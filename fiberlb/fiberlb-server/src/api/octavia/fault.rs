@@ -1,4 +1,4 @@
-//! Errors as Octavia tells them.
+//! Errors in Octavia's response format.
 
 use axum::{
     http::StatusCode,
@@ -6,7 +6,7 @@ use axum::{
 };
 use metadata_store::StoreError;
 use photon_projects::{
-    keystone::Refusal,
+    keystone::KeystoneError,
     openstack::{Answer, shortened},
 };
 use serde_json::json;
@@ -14,40 +14,40 @@ use tonic::{Code, Status};
 
 use crate::editor::EditError;
 
-/// Why a request is not carried out.
+/// The reason a request failed.
 #[derive(Debug)]
 pub(super) enum Fault {
-    /// In Octavia's form.
-    Told(StatusCode, String),
-    /// In Keystone's, which clients expect of whoever does not know them.
-    Unknown(Refusal),
+    /// An error in Octavia's format.
+    Octavia(StatusCode, String),
+    /// An authentication error, which clients expect in Keystone's format.
+    Keystone(KeystoneError),
 }
 
 impl Fault {
-    /// Something in the request can never be accepted.
-    pub(super) fn invalid(words: impl Into<String>) -> Self {
-        Self::Told(StatusCode::BAD_REQUEST, words.into())
+    /// Returns a 400 error for an invalid request.
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::Octavia(StatusCode::BAD_REQUEST, message.into())
     }
 
-    /// A value of the request, in Octavia's words.
-    pub(super) fn value(field: &str, found: &str, accepted: &str) -> Self {
+    /// Returns a 400 error for an invalid field value, in Octavia's wording.
+    pub(super) fn invalid_value(field: &str, found: &str, accepted: &str) -> Self {
         Self::invalid(format!("Invalid input for field/attribute {field}. Value: '{found}'. {accepted}"))
     }
 
-    pub(super) fn missing(kind: &str, id: &str) -> Self {
-        Self::Told(StatusCode::NOT_FOUND, format!("{kind} {id} not found."))
+    pub(super) fn not_found(kind: &str, id: &str) -> Self {
+        Self::Octavia(StatusCode::NOT_FOUND, format!("{kind} {id} not found."))
     }
 
-    /// The same with another code.
-    pub(super) fn with(self, code: StatusCode) -> Self {
+    /// Replaces the HTTP status of an Octavia error.
+    pub(super) fn with_status(self, code: StatusCode) -> Self {
         match self {
-            Self::Told(_, words) => Self::Told(code, words),
-            unknown @ Self::Unknown(_) => unknown,
+            Self::Octavia(_, message) => Self::Octavia(code, message),
+            other @ Self::Keystone(_) => other,
         }
     }
 
-    pub(super) fn is(&self, code: StatusCode) -> bool {
-        matches!(self, Self::Told(own, _) if *own == code)
+    pub(super) fn has_status(&self, code: StatusCode) -> bool {
+        matches!(self, Self::Octavia(actual, _) if *actual == code)
     }
 }
 
@@ -55,14 +55,14 @@ impl From<Status> for Fault {
     fn from(status: Status) -> Self {
         let code = match status.code() {
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
-            // Octavia forbids what is beyond a quota.
+            // Octavia returns 403 when a quota is exceeded.
             Code::PermissionDenied | Code::ResourceExhausted => StatusCode::FORBIDDEN,
             Code::NotFound => StatusCode::NOT_FOUND,
             Code::AlreadyExists | Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
             Code::Unavailable | Code::DeadlineExceeded => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
-        Self::Told(code, status.message().to_owned())
+        Self::Octavia(code, status.message().to_owned())
     }
 }
 
@@ -78,22 +78,23 @@ impl From<StoreError> for Fault {
     }
 }
 
-impl From<Refusal> for Fault {
-    fn from(refusal: Refusal) -> Self {
-        Self::Unknown(refusal)
+impl From<KeystoneError> for Fault {
+    fn from(error: KeystoneError) -> Self {
+        Self::Keystone(error)
     }
 }
 
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
-        let (code, words) = match self {
-            Self::Told(code, words) => (code, words),
-            Self::Unknown(refusal) => return refusal.into_response(),
+        let (code, message) = match self {
+            Self::Octavia(code, message) => (code, message),
+            Self::Keystone(error) => return error.into_response(),
         };
-        let words = shortened(&words);
-        let whose = if code.is_server_error() { "Server" } else { "Client" };
-        // Barbican's clients look for a title.
-        let body = json!({ "faultcode": whose, "faultstring": words, "debuginfo": null, "title": words });
+        let message = shortened(&message);
+        let fault_code = if code.is_server_error() { "Server" } else { "Client" };
+        // Barbican clients read `title`.
+        let body =
+            json!({ "faultcode": fault_code, "faultstring": message, "debuginfo": null, "title": message });
         Answer(code, body).into_response()
     }
 }

@@ -12,16 +12,16 @@ pub(super) type Fields = openstack::Fields<Fault>;
 impl Dialect for Fault {
     type Notes = Notes;
 
-    fn malformed(words: String) -> Self {
-        Self::invalid(words)
+    fn malformed(message: String) -> Self {
+        Self::invalid(message)
     }
 
     fn refused(field: &str, found: &str, accepted: &str) -> Self {
-        Self::value(field, found, accepted)
+        Self::invalid_value(field, found, accepted)
     }
 
     fn unread(kind: &str, field: &str, value: &Value) -> Result<(), Self> {
-        enums::refuse(kind, field, value)
+        enums::check_unread_field(kind, field, value)
     }
 
     fn notes(tags: Option<Vec<String>>, others: Vec<(String, String)>) -> Notes {

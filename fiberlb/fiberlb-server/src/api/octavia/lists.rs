@@ -1,4 +1,4 @@
-//! By what clients filter lists of Octavia's. Pure.
+//! Query filters for Octavia's list endpoints. Does no I/O.
 
 pub(super) use photon_projects::openstack::one;
 use photon_projects::openstack::{self, Answer, Links, Query, has_tags, has_value, is_filter};
@@ -6,28 +6,28 @@ use serde_json::Value;
 
 use super::fault::Fault;
 
-/// A list of all of a kind, as its client wants it. `url` is where it was asked for.
+/// Builds a list response from the `items` that match `query`. `url` is the request's URL.
 pub(super) fn list(name: &str, items: Vec<Value>, url: &str, query: &Query) -> Result<Answer, Fault> {
-    let wanted = items.into_iter().filter(|item| is_wanted(item, query)).collect();
-    openstack::list(name, wanted, url, query, Links::Filled)
+    let matching = items.into_iter().filter(|item| matches_query(item, query)).collect();
+    openstack::list(name, matching, url, query, Links::Filled)
 }
 
-fn is_wanted(item: &Value, query: &Query) -> bool {
+fn matches_query(item: &Value, query: &Query) -> bool {
     query.pairs().all(|(name, value)| match name {
         name if !is_filter(name) => true,
         "tenant_id" => has_value(&item["project_id"], value),
-        name => has_tags(item, name, value).unwrap_or_else(|| has(item, name, value)),
+        name => has_tags(item, name, value).unwrap_or_else(|| matches_field(item, name, value)),
     })
 }
 
-fn has(item: &Value, name: &str, value: &str) -> bool {
-    if let Some(found) = item.get(name) {
-        return has_value(found, value);
+fn matches_field(item: &Value, name: &str, value: &str) -> bool {
+    if let Some(field) = item.get(name) {
+        return has_value(field, value);
     }
-    // `pool_id` is that of one of the `pools`. What is no field of the kind filters nothing.
-    let of_kind = name.strip_suffix("_id").and_then(|kind| item.get(format!("{kind}s")));
-    of_kind.is_none_or(|list| {
-        list.as_array().is_some_and(|list| list.iter().any(|found| has_value(&found["id"], value)))
+    // A filter such as `pool_id` matches any id in `pools`. Filters on unknown fields are ignored.
+    let related = name.strip_suffix("_id").and_then(|kind| item.get(format!("{kind}s")));
+    related.is_none_or(|list| {
+        list.as_array().is_some_and(|list| list.iter().any(|entry| has_value(&entry["id"], value)))
     })
 }
 
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn list_is_filtered_as_it_is_asked_for() {
+    fn list_applies_query_filters() {
         for (query, expected) in [
             ("", "123"),
             ("name=c%20d", "1"),
@@ -64,9 +64,9 @@ mod tests {
             ("not-tags-any=a,b", "1"),
             ("tags=", ""),
         ] {
-            let listed = list("things", items(), "http://x/things", &Query::new(query));
-            let Answer(_, listed) = listed.unwrap();
-            let ids = listed["things"].as_array().unwrap().iter().map(|item| item["id"].as_str().unwrap());
+            let response = list("things", items(), "http://x/things", &Query::new(query));
+            let Answer(_, response) = response.unwrap();
+            let ids = response["things"].as_array().unwrap().iter().map(|item| item["id"].as_str().unwrap());
             assert_eq!(ids.collect::<String>(), expected, "{query}");
         }
     }

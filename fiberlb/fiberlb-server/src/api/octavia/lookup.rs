@@ -15,116 +15,137 @@ use super::{
     views,
 };
 use crate::{
-    api::{Caller, Place},
+    api::{Caller, ResourceRef},
     metadata::{
         keys::{self, Kind},
         records::{ListenerRecord, PoolRecord},
     },
-    status::{Branch, MachineRecords, Tree},
+    status::{NodeRecords, PoolTree, Tree},
 };
 
-/// A load balancer with all that it has, and all machines.
+/// A load balancer's resource tree, with the records of all live nodes.
 #[derive(Debug)]
 pub(super) struct Lookup {
     tree: Tree,
-    machines: MachineRecords,
+    nodes: NodeRecords,
 }
 
 impl Lookup {
-    pub(super) fn standing(&self) -> ResourceStatus<'_> {
-        ResourceStatus::new(&self.tree, &self.machines)
+    pub(super) fn status(&self) -> ResourceStatus<'_> {
+        ResourceStatus::new(&self.tree, &self.nodes)
     }
 
-    /// One of its pools.
-    pub(super) fn branch(&self, pool: Uuid) -> Result<&Branch, Fault> {
+    /// Returns one of the load balancer's pools, with its members.
+    pub(super) fn branch(&self, pool: Uuid) -> Result<&PoolTree, Fault> {
         let branch = self.tree.pools.iter().find(|branch| branch.pool.id == pool);
-        branch.ok_or_else(|| Fault::missing("Pool", &pool.to_string()))
+        branch.ok_or_else(|| Fault::not_found("Pool", &pool.to_string()))
     }
 }
 
 impl Octavia {
-    /// Where something is that a request names. What has an id is there for operators in all projects, whichever they have chosen at the
-    /// login.
+    /// Resolves a resource that a request names. Operators can reach a resource in any project by its id,
+    /// regardless of the project they logged in to.
     pub(super) async fn find(
         &self,
-        visit: &RequestContext,
+        context: &RequestContext,
         caller: &Caller,
         kind: Kind,
-        named: &str,
-    ) -> Result<Place, Fault> {
-        let place = self.api.find(caller, visit.project(), kind, named).await?;
-        if !caller.sees_all() || self.is_there(kind, &place).await? {
-            return Ok(place);
+        name_or_id: &str,
+    ) -> Result<ResourceRef, Fault> {
+        let resource = self.api.find(caller, context.project(), kind, name_or_id).await?;
+        if !caller.sees_all() || self.exists(kind, &resource).await? {
+            return Ok(resource);
         }
-        Ok(self.api.find(caller, "", kind, named).await?)
+        Ok(self.api.find(caller, "", kind, name_or_id).await?)
     }
 
-    async fn is_there(&self, kind: Kind, place: &Place) -> Result<bool, StoreError> {
-        let key = keys::object(kind, &place.project, place.id);
+    async fn exists(&self, kind: Kind, resource: &ResourceRef) -> Result<bool, StoreError> {
+        let key = keys::object(kind, &resource.project, resource.id);
         Ok(self.api.editor.store().get(&key, Version::ABSENT).await?.is_some())
     }
 
-    /// The project in which something is created that belongs to nothing else.
-    pub(super) async fn home(
+    /// Resolves the project in which to create a top-level resource.
+    pub(super) async fn resolve_project(
         &self,
-        visit: &RequestContext,
+        context: &RequestContext,
         caller: &Caller,
-        named: &str,
+        name_or_id: &str,
     ) -> Result<String, Fault> {
-        let named = if named.is_empty() { visit.project() } else { named };
-        Ok(self.api.projects.resolve(caller, named).await?)
+        let name_or_id = if name_or_id.is_empty() { context.project() } else { name_or_id };
+        Ok(self.api.projects.resolve(caller, name_or_id).await?)
     }
 
-    pub(super) async fn site(&self, project: &str, balancer: Uuid) -> Result<Lookup, Fault> {
-        let (tree, machines) = (self.api.tree(project, balancer).await?, self.api.machines.living().await?);
-        Ok(Lookup { tree, machines })
+    pub(super) async fn look_up_balancer(&self, project: &str, balancer: Uuid) -> Result<Lookup, Fault> {
+        let tree = self.api.tree(project, balancer).await?;
+        let nodes = self.api.nodes.living().await?;
+        Ok(Lookup { tree, nodes })
     }
 
-    /// All that there is for the caller: in the project of the login, in the one that the query names, or in all.
-    pub(super) async fn sites(&self, visit: &RequestContext) -> Result<(Vec<Tree>, MachineRecords), Fault> {
-        let caller = visit.caller(Action::Read)?;
-        let named = visit.query.get("project_id").unwrap_or_default();
-        let project = match named.is_empty() && visit.project().is_empty() && caller.sees_all() {
-            true => None,
-            false => Some(self.home(visit, &caller, named).await?),
-        };
-        Ok((self.api.editor.forest(project.as_deref()).await?, self.api.machines.living().await?))
-    }
-
-    /// The answer to a list: what `items` makes of each load balancer.
-    pub(super) async fn listed(
+    /// Reads the load balancers that the caller can see: in the login's project, in the project that the
+    /// query names, or in all projects.
+    pub(super) async fn visible_trees(
         &self,
-        visit: &RequestContext,
+        context: &RequestContext,
+    ) -> Result<(Vec<Tree>, NodeRecords), Fault> {
+        let caller = context.caller(Action::Read)?;
+        let requested_project = context.query.get("project_id").unwrap_or_default();
+        let project = match requested_project.is_empty() && context.project().is_empty() && caller.sees_all()
+        {
+            true => None,
+            false => Some(self.resolve_project(context, &caller, requested_project).await?),
+        };
+        let trees = self.api.editor.trees(project.as_deref()).await?;
+        let nodes = self.api.nodes.living().await?;
+        Ok((trees, nodes))
+    }
+
+    /// Builds a list response from the items that `render` returns for each load balancer.
+    pub(super) async fn list_response(
+        &self,
+        context: &RequestContext,
         name: &str,
-        items: impl Fn(ResourceStatus<'_>) -> Vec<Value>,
+        render: impl Fn(ResourceStatus<'_>) -> Vec<Value>,
     ) -> Result<Answer, Fault> {
-        let (trees, machines) = self.sites(visit).await?;
-        let items = trees.iter().flat_map(|tree| items(ResourceStatus::new(tree, &machines)));
-        lists::list(name, items.collect(), &visit.url, &visit.query)
+        let (trees, nodes) = self.visible_trees(context).await?;
+        let items = trees.iter().flat_map(|tree| render(ResourceStatus::new(tree, &nodes)));
+        lists::list(name, items.collect(), &context.url, &context.query)
     }
 
-    pub(super) async fn balancer(&self, visit: &RequestContext, place: &Place) -> Result<Answer, Fault> {
-        let site = self.site(&place.project, place.id).await?;
+    pub(super) async fn balancer_response(
+        &self,
+        context: &RequestContext,
+        resource: &ResourceRef,
+    ) -> Result<Answer, Fault> {
+        let lookup = self.look_up_balancer(&resource.project, resource.id).await?;
         let (_, pools) = self.api.editor.address_pools().await?;
-        Ok(lists::one("loadbalancer", views::balancer(site.standing(), &pools), &visit.query))
+        Ok(lists::one("loadbalancer", views::balancer(lookup.status(), &pools), &context.query))
     }
 
-    pub(super) async fn listener(&self, visit: &RequestContext, place: &Place) -> Result<Answer, Fault> {
+    pub(super) async fn listener_response(
+        &self,
+        context: &RequestContext,
+        resource: &ResourceRef,
+    ) -> Result<Answer, Fault> {
         let listener =
-            self.api.editor.object::<ListenerRecord>(Kind::Listener, &place.project, place.id).await?;
-        let site = self.site(&place.project, listener.record.balancer).await?;
-        Ok(lists::one("listener", views::listener(site.standing(), &listener, &visit.address), &visit.query))
+            self.api.editor.object::<ListenerRecord>(Kind::Listener, &resource.project, resource.id).await?;
+        let lookup = self.look_up_balancer(&resource.project, listener.record.balancer).await?;
+        let view = views::listener(lookup.status(), &listener, &context.address);
+        Ok(lists::one("listener", view, &context.query))
     }
 
-    /// A pool, with the load balancer that it belongs to.
-    pub(super) async fn around(&self, place: &Place) -> Result<Lookup, Fault> {
-        let pool = self.api.editor.object::<PoolRecord>(Kind::Pool, &place.project, place.id).await?;
-        self.site(&place.project, pool.record.balancer).await
+    /// Looks up the load balancer that a pool belongs to.
+    pub(super) async fn look_up_by_pool(&self, resource: &ResourceRef) -> Result<Lookup, Fault> {
+        let pool = self.api.editor.object::<PoolRecord>(Kind::Pool, &resource.project, resource.id).await?;
+        self.look_up_balancer(&resource.project, pool.record.balancer).await
     }
 
-    pub(super) async fn pool(&self, visit: &RequestContext, place: &Place) -> Result<Answer, Fault> {
-        let site = self.around(place).await?;
-        let shown = views::pool(site.standing(), site.branch(place.id)?, &visit.address);
-        Ok(lists::one("pool", shown, &visit.query))
+    pub(super) async fn pool_response(
+        &self,
+        context: &RequestContext,
+        resource: &ResourceRef,
+    ) -> Result<Answer, Fault> {
+        let lookup = self.look_up_by_pool(resource).await?;
+        let view = views::pool(lookup.status(), lookup.branch(resource.id)?, &context.address);
+        Ok(lists::one("pool", view, &context.query))
     }
 }

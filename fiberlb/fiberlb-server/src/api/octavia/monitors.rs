@@ -1,4 +1,5 @@
-//! `/lbaas/healthmonitors`. A monitor is a part of its pool, and Octavia has it by itself.
+//! `/lbaas/healthmonitors`. FiberLB stores a monitor inside its pool, while Octavia exposes it as a separate
+//! resource.
 
 use axum::{
     body::Bytes,
@@ -22,7 +23,7 @@ use super::{
     views,
 };
 use crate::{
-    api::{Caller, Place},
+    api::{Caller, ResourceRef},
     editor::UpdatePool,
     metadata::{keys::Kind, records::PoolRecord},
 };
@@ -30,28 +31,32 @@ use crate::{
 const KIND: &str = "healthmonitor";
 
 impl Octavia {
-    /// The pool of a monitor, and the pool's version.
-    async fn monitored(&self, visit: &RequestContext, id: &str) -> Result<(Place, Version), Fault> {
-        let (trees, _) = self.sites(visit).await?;
+    /// Returns the pool that owns a monitor, and the pool's version.
+    async fn find_monitor_pool(
+        &self,
+        context: &RequestContext,
+        id: &str,
+    ) -> Result<(ResourceRef, Version), Fault> {
+        let (trees, _) = self.visible_trees(context).await?;
         let mut branches = trees.into_iter().flat_map(|tree| tree.pools);
-        let found =
-            branches.find(|branch| views::monitor_id(branch).is_some_and(|own| own.to_string() == id));
-        let pool = found.ok_or_else(|| Fault::missing("Health Monitor", id))?.pool;
-        Ok((Place { project: pool.project, id: pool.id }, pool.version))
+        let owner = branches
+            .find(|branch| views::monitor_id(branch).is_some_and(|monitor_id| monitor_id.to_string() == id));
+        let pool = owner.ok_or_else(|| Fault::not_found("Health Monitor", id))?.pool;
+        Ok((ResourceRef { project: pool.project, id: pool.id }, pool.version))
     }
 
-    async fn monitor(&self, visit: &RequestContext, pool: &Place) -> Result<Answer, Fault> {
-        let site = self.around(pool).await?;
-        let shown = views::monitor(site.standing(), site.branch(pool.id)?);
-        let shown = shown.ok_or_else(|| Fault::missing("Health Monitor of pool", &pool.id.to_string()))?;
-        Ok(lists::one(KIND, shown, &visit.query))
+    async fn monitor_response(&self, context: &RequestContext, pool: &ResourceRef) -> Result<Answer, Fault> {
+        let lookup = self.look_up_by_pool(pool).await?;
+        let view = views::monitor(lookup.status(), lookup.branch(pool.id)?);
+        let view = view.ok_or_else(|| Fault::not_found("Health Monitor of pool", &pool.id.to_string()))?;
+        Ok(lists::one(KIND, view, &context.query))
     }
 
-    /// Changes the monitor of a pool that has this version.
+    /// Updates a pool's monitor, provided that the pool still has the `expected` version.
     async fn set_monitor(
         &self,
         caller: &Caller,
-        (pool, expected): (&Place, Version),
+        (pool, expected): (&ResourceRef, Version),
         monitor: HealthMonitorSpec,
     ) -> Result<(), Fault> {
         let spec = PoolSpec { health_monitor: Some(monitor), ..PoolSpec::default() };
@@ -61,65 +66,66 @@ impl Octavia {
     }
 }
 
-pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
-    let shown = |standing: ResourceStatus<'_>| -> Vec<Value> {
-        let pools = standing.tree.pools.iter();
-        pools.filter_map(|branch| views::monitor(standing, branch)).collect()
+pub(super) async fn list(State(octavia): State<Octavia>, context: RequestContext) -> Result<Answer, Fault> {
+    let render = |status: ResourceStatus<'_>| -> Vec<Value> {
+        let pools = status.tree.pools.iter();
+        pools.filter_map(|branch| views::monitor(status, branch)).collect()
     };
-    octavia.listed(&visit, "healthmonitors", shown).await
+    octavia.list_response(&context, "healthmonitors", render).await
 }
 
 pub(super) async fn create(
     State(octavia): State<Octavia>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
+    let caller = context.caller(Action::Write)?;
     let mut fields = Fields::read(KIND, &body)?;
-    let pool = octavia.find(&visit, &caller, Kind::Pool, &fields.needed("pool_id")?).await?;
+    let pool = octavia.find(&context, &caller, Kind::Pool, &fields.required_text("pool_id")?).await?;
     let spec = specs::monitor(&mut fields, true)?;
     fields.end()?;
-    let found = octavia.api.editor.object::<PoolRecord>(Kind::Pool, &pool.project, pool.id).await?;
-    if found.record.monitor.is_some() {
-        let words = "This pool already has a health monitor".to_owned();
-        return Err(Fault::Told(StatusCode::CONFLICT, words));
+    let stored = octavia.api.editor.object::<PoolRecord>(Kind::Pool, &pool.project, pool.id).await?;
+    if stored.record.monitor.is_some() {
+        let message = "This pool already has a health monitor".to_owned();
+        return Err(Fault::Octavia(StatusCode::CONFLICT, message));
     }
-    octavia.set_monitor(&caller, (&pool, found.version), spec).await?;
-    octavia.monitor(&visit, &pool).await.map(created)
+    octavia.set_monitor(&caller, (&pool, stored.version), spec).await?;
+    octavia.monitor_response(&context, &pool).await.map(created)
 }
 
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let (pool, _) = octavia.monitored(&visit, &id).await?;
-    octavia.monitor(&visit, &pool).await
+    let (pool, _) = octavia.find_monitor_pool(&context, &id).await?;
+    octavia.monitor_response(&context, &pool).await
 }
 
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let (pool, version) = octavia.monitored(&visit, &id).await?;
+    let caller = context.caller(Action::Write)?;
+    let (pool, version) = octavia.find_monitor_pool(&context, &id).await?;
     let mut fields = Fields::read(KIND, &body)?;
     let spec = specs::monitor(&mut fields, false)?;
     fields.end()?;
     octavia.set_monitor(&caller, (&pool, version), spec).await?;
-    octavia.monitor(&visit, &pool).await
+    octavia.monitor_response(&context, &pool).await
 }
 
 pub(super) async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let (pool, version) = octavia.monitored(&visit, &id).await?;
-    let none = HealthMonitorSpec { r#type: HealthMonitorType::None.into(), ..HealthMonitorSpec::default() };
-    octavia.set_monitor(&caller, (&pool, version), none).await?;
+    let caller = context.caller(Action::Write)?;
+    let (pool, version) = octavia.find_monitor_pool(&context, &id).await?;
+    let no_monitor =
+        HealthMonitorSpec { r#type: HealthMonitorType::None.into(), ..HealthMonitorSpec::default() };
+    octavia.set_monitor(&caller, (&pool, version), no_monitor).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,7 +1,7 @@
-//! The subnets that load balancers can be in, for clients that look them up before they create one.
+//! The subnets available to load balancers, for clients that look one up before creating a load balancer.
 //!
-//! One stands for all addresses of all machines. Each address pool is another one, and whoever creates a load balancer there gets one of its
-//! addresses. A subnet is the only one of its network, and both have the same id.
+//! One subnet represents all addresses of all nodes. Each address pool is another subnet, and a load balancer
+//! created in it gets an address from that pool. Each network has exactly one subnet, with the same id.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -12,7 +12,7 @@ use axum::{
     routing::get,
 };
 use fiberlb_proto::v1::LoadBalancerSpec;
-use photon_projects::{keystone::Address, openstack::of_version};
+use photon_projects::{keystone::Address, openstack::version_document};
 use photon_runtime::Action;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -24,15 +24,15 @@ use super::{
     listeners::ensure_family,
     lists,
     request::{Answer, RequestContext},
-    specs::{EVERYWHERE, note},
+    specs::{WILDCARD_ADDRESS, note},
 };
 use crate::metadata::addresses::{AddressPool, AddressPools};
 
-/// Id of the subnet and the network that stand for the machines.
-pub(super) const MACHINES: &str = "fb000000-0000-4000-8000-000000000001";
-const NAME: &str = "machines";
+/// The id of the subnet and network that represent the nodes' own addresses.
+pub(super) const NODE_SUBNET_ID: &str = "fb000000-0000-4000-8000-000000000001";
+const NODE_SUBNET_NAME: &str = "machines";
 
-/// The little of Neutron's API that Octavia's clients need.
+/// Returns the subset of Neutron's routes that Octavia clients need.
 pub(super) fn routes() -> Router<Octavia> {
     Router::new()
         .route("/network", get(version))
@@ -43,7 +43,7 @@ pub(super) fn routes() -> Router<Octavia> {
 }
 
 async fn version(Address(address): Address, uri: Uri) -> Answer {
-    let version = of_version("v2.0", "CURRENT", &format!("{address}/network/v2.0/"));
+    let version = version_document("v2.0", "CURRENT", &format!("{address}/network/v2.0/"));
     let document = match uri.path().ends_with("v2.0") {
         true => json!({ "version": version }),
         false => json!({ "versions": [version] }),
@@ -51,14 +51,14 @@ async fn version(Address(address): Address, uri: Uri) -> Answer {
     Answer(StatusCode::OK, document)
 }
 
-/// The id of an address pool as a subnet. It follows from the name, which never changes.
-pub(super) fn of_pool(name: &str) -> String {
+/// Returns the subnet id of an address pool. It is derived from the pool's name, which never changes.
+pub(super) fn pool_subnet_id(name: &str) -> String {
     let mut bytes = [0; 16];
     bytes.copy_from_slice(&Sha256::digest(name)[..16]);
     Builder::from_custom_bytes(bytes).into_uuid().to_string()
 }
 
-/// The smallest network that has both addresses.
+/// Returns the smallest CIDR that contains both addresses.
 fn cidr(first: IpAddr, last: IpAddr) -> String {
     match (first, last) {
         (IpAddr::V4(first), IpAddr::V4(last)) => {
@@ -71,7 +71,7 @@ fn cidr(first: IpAddr, last: IpAddr) -> String {
             let mask = u128::MAX.checked_shl(128 - bits).unwrap_or_default();
             format!("{}/{bits}", Ipv6Addr::from_bits(first.to_bits() & mask))
         }
-        // No pool has addresses of both kinds.
+        // Pools never mix IPv4 and IPv6.
         _ => first.to_string(),
     }
 }
@@ -94,15 +94,15 @@ fn subnet(id: &str, name: &str, cidr: &str, pool: Option<&AddressPool>) -> Value
 }
 
 fn subnets(pools: &AddressPools) -> Vec<Value> {
-    let machines = subnet(MACHINES, NAME, &format!("{EVERYWHERE}/0"), None);
-    let of_pools = pools.pools.iter().map(|(name, pool)| {
+    let node_subnet = subnet(NODE_SUBNET_ID, NODE_SUBNET_NAME, &format!("{WILDCARD_ADDRESS}/0"), None);
+    let pool_subnets = pools.pools.iter().map(|(name, pool)| {
         let cidr = cidr(pool.first, pool.last);
-        subnet(&of_pool(name), name, &cidr, Some(pool))
+        subnet(&pool_subnet_id(name), name, &cidr, Some(pool))
     });
-    [machines].into_iter().chain(of_pools).collect()
+    [node_subnet].into_iter().chain(pool_subnets).collect()
 }
 
-/// The network around a subnet.
+/// Renders the network that contains `subnet`.
 fn network(subnet: &Value) -> Value {
     json!({
         "id": subnet["id"],
@@ -115,17 +115,17 @@ fn network(subnet: &Value) -> Value {
     })
 }
 
-/// Refuses networks that nobody comes from at the address that a new load balancer has or gets.
+/// Rejects allowed CIDRs whose IP version differs from that of the new load balancer's address.
 fn ensure_families(spec: &LoadBalancerSpec, pools: &AddressPools) -> Result<(), Fault> {
-    let given = spec.vip_address.as_deref().and_then(|address| address.parse().ok());
-    let own = given.or_else(|| pools.pools.get(&spec.address_pool).map(|pool| pool.first));
+    let requested = spec.vip_address.as_deref().and_then(|address| address.parse().ok());
+    let vip = requested.or_else(|| pools.pools.get(&spec.address_pool).map(|pool| pool.first));
     let mut lists = spec.listeners.iter().filter_map(|listener| listener.allowed_cidrs.as_ref());
-    lists.try_for_each(|allowed| ensure_family(&allowed.cidrs, own))
+    lists.try_for_each(|allowed| ensure_family(&allowed.cidrs, vip))
 }
 
 impl Octavia {
-    /// All of a kind. Of most there is none.
-    async fn networking(&self, kind: &str) -> Result<Vec<Value>, Fault> {
+    /// Lists all Neutron resources of a kind. Only subnets and networks exist.
+    async fn neutron_resources(&self, kind: &str) -> Result<Vec<Value>, Fault> {
         let (_, pools) = self.api.editor.address_pools().await?;
         Ok(match kind {
             "subnets" => subnets(&pools),
@@ -134,17 +134,21 @@ impl Octavia {
         })
     }
 
-    /// Has a new load balancer get its address from the pool whose subnet or network its client has named.
-    pub(super) async fn placed(&self, mut spec: LoadBalancerSpec) -> Result<LoadBalancerSpec, Fault> {
+    /// Makes a new load balancer take its address from the pool whose subnet or network the client requested.
+    pub(super) async fn select_address_pool(
+        &self,
+        mut spec: LoadBalancerSpec,
+    ) -> Result<LoadBalancerSpec, Fault> {
         let (_, pools) = self.api.editor.address_pools().await?;
-        let named = ["vip_subnet_id", "vip_network_id"].map(|name| note(spec.notes.as_ref(), name));
-        let is_named = |(name, _): &(&String, &AddressPool)| named.iter().any(|id| *id == of_pool(name));
-        if let Some((name, pool)) = pools.pools.iter().find(is_named) {
+        let requested_ids = ["vip_subnet_id", "vip_network_id"].map(|name| note(spec.notes.as_ref(), name));
+        let is_requested =
+            |(name, _): &(&String, &AddressPool)| requested_ids.iter().any(|id| *id == pool_subnet_id(name));
+        if let Some((name, pool)) = pools.pools.iter().find(is_requested) {
             match spec.vip_address.as_deref().filter(|address| !address.is_empty()) {
                 None => spec.address_pool.clone_from(name),
                 Some(address) if address.parse().is_ok_and(|address: IpAddr| pool.contains(address)) => {}
                 Some(address) => {
-                    return Err(Fault::value("vip_address", address, "It has to be in the subnet."));
+                    return Err(Fault::invalid_value("vip_address", address, "It has to be in the subnet."));
                 }
             }
         }
@@ -155,21 +159,21 @@ impl Octavia {
 async fn list(
     State(octavia): State<Octavia>,
     Path(kind): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    visit.caller(Action::Read)?;
-    lists::list(&kind, octavia.networking(&kind).await?, &visit.url, &visit.query)
+    context.caller(Action::Read)?;
+    lists::list(&kind, octavia.neutron_resources(&kind).await?, &context.url, &context.query)
 }
 
 async fn show(
     State(octavia): State<Octavia>,
     Path((kind, id)): Path<(String, String)>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    visit.caller(Action::Read)?;
-    let found = octavia.networking(&kind).await?.into_iter().find(|item| item["id"] == id.as_str());
-    let found = found.ok_or_else(|| Fault::missing(&kind, &id))?;
-    Ok(lists::one(kind.trim_end_matches('s'), found, &visit.query))
+    context.caller(Action::Read)?;
+    let item = octavia.neutron_resources(&kind).await?.into_iter().find(|item| item["id"] == id.as_str());
+    let item = item.ok_or_else(|| Fault::not_found(&kind, &id))?;
+    Ok(lists::one(kind.trim_end_matches('s'), item, &context.query))
 }
 
 #[cfg(test)]
@@ -177,7 +181,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn network_is_the_smallest_that_has_both_addresses() {
+    fn cidr_is_smallest_covering_prefix() {
         for (first, last, expected) in [
             ("10.0.0.9", "10.0.0.9", "10.0.0.9/32"),
             ("10.0.0.200", "10.0.0.220", "10.0.0.192/27"),

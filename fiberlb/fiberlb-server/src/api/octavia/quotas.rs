@@ -1,4 +1,4 @@
-//! `/lbaas/quotas`: how much projects may have. -1 is any number.
+//! `/lbaas/quotas`: per-project resource limits. -1 means unlimited.
 
 use axum::{
     body::Bytes,
@@ -6,7 +6,7 @@ use axum::{
     http::StatusCode,
 };
 use fiberlb_proto::v1::{GetProjectRequest, LimitProjectRequest, Project, projects_server::Projects as _};
-use photon_projects::openstack::{shown_limit, told_limit};
+use photon_projects::openstack::{limit_to_quota, quota_to_limit};
 use photon_runtime::Action;
 use serde_json::{Value, json};
 
@@ -20,63 +20,70 @@ use crate::{metadata::keys::Kind, quota::QuotaUsage};
 
 const KIND: &str = "quota";
 
-/// A pool has one monitor at most, so there may be as many of both. Policies and their rules are limited for each listener instead.
+/// Renders a quota. A pool has at most one monitor, so both share a limit. Policies and rules are limited per
+/// listener, not per project.
 fn quota(balancers: u64, listeners: u64, pools: u64, members: u64) -> Value {
     json!({
-        "load_balancer": shown_limit(balancers),
-        "listener": shown_limit(listeners),
-        "pool": shown_limit(pools),
-        "health_monitor": shown_limit(pools),
-        "member": shown_limit(members),
+        "load_balancer": limit_to_quota(balancers),
+        "listener": limit_to_quota(listeners),
+        "pool": limit_to_quota(pools),
+        "health_monitor": limit_to_quota(pools),
+        "member": limit_to_quota(members),
         "l7policy": -1,
         "l7rule": -1,
     })
 }
 
-fn of_project(project: &Project) -> Value {
+fn project_quota(project: &Project) -> Value {
     let Project { load_balancers_max, listeners_max, pools_max, members_max, .. } = project;
     let mut quota = quota(*load_balancers_max, *listeners_max, *pools_max, *members_max);
     quota["project_id"] = project.id.as_str().into();
     quota
 }
 
-fn usual(kind: Kind) -> u64 {
-    QuotaUsage::default().of(kind).1
+fn default_limit(kind: Kind) -> u64 {
+    QuotaUsage::default().usage_and_limit(kind).1
 }
 
 impl Octavia {
-    async fn quota(&self, visit: &RequestContext, project: &str) -> Result<Value, Fault> {
-        let project = self.home(visit, &visit.caller(Action::Read)?, project).await?;
-        let found = self.api.get_project(visit.request(GetProjectRequest { project })).await?;
-        Ok(of_project(found.get_ref()))
+    async fn quota(&self, context: &RequestContext, project: &str) -> Result<Value, Fault> {
+        let project = self.resolve_project(context, &context.caller(Action::Read)?, project).await?;
+        let response = self.api.get_project(context.request(GetProjectRequest { project })).await?;
+        Ok(project_quota(response.get_ref()))
     }
 
-    async fn limit(&self, visit: &RequestContext, limits: LimitProjectRequest) -> Result<Value, Fault> {
-        let limited = self.api.limit_project(visit.request(limits)).await?;
-        Ok(of_project(limited.get_ref()))
+    async fn set_limits(
+        &self,
+        context: &RequestContext,
+        limits: LimitProjectRequest,
+    ) -> Result<Value, Fault> {
+        let response = self.api.limit_project(context.request(limits)).await?;
+        Ok(project_quota(response.get_ref()))
     }
 }
 
-/// That of the project that one has logged in to.
-pub(super) async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
-    let named = visit.query.get("project_id").unwrap_or_default();
-    let quota = octavia.quota(&visit, named).await?;
+/// Lists a single quota: by default, that of the login's project.
+pub(super) async fn list(State(octavia): State<Octavia>, context: RequestContext) -> Result<Answer, Fault> {
+    let requested_project = context.query.get("project_id").unwrap_or_default();
+    let quota = octavia.quota(&context, requested_project).await?;
     Ok(Answer(StatusCode::OK, json!({ "quotas": [quota], "quotas_links": [] })))
 }
 
 pub(super) async fn show(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let quota = octavia.quota(&visit, &project).await?;
+    let quota = octavia.quota(&context, &project).await?;
     Ok(Answer(StatusCode::OK, json!({ KIND: quota })))
 }
 
-pub(super) async fn defaults(visit: RequestContext) -> Result<Answer, Fault> {
-    visit.caller(Action::Read)?;
-    let [balancers, listeners, pools, members] =
-        [Kind::Balancer, Kind::Listener, Kind::Pool, Kind::Member].map(usual);
+pub(super) async fn defaults(context: RequestContext) -> Result<Answer, Fault> {
+    context.caller(Action::Read)?;
+    let balancers = default_limit(Kind::Balancer);
+    let listeners = default_limit(Kind::Listener);
+    let pools = default_limit(Kind::Pool);
+    let members = default_limit(Kind::Member);
     let quota = quota(balancers, listeners, pools, members);
     Ok(Answer(StatusCode::OK, json!({ KIND: quota })))
 }
@@ -84,34 +91,34 @@ pub(super) async fn defaults(visit: RequestContext) -> Result<Answer, Fault> {
 pub(super) async fn update(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
     let mut fields = Fields::read(KIND, &body)?;
-    let mut limit = |name: &str, kind: Kind| {
-        let usual = i64::try_from(usual(kind)).unwrap_or(i64::MAX);
-        let limit = fields.number::<i64>(name, usual)?;
-        Ok::<_, Fault>(limit.map(told_limit))
+    let mut read_limit = |name: &str, kind: Kind| {
+        let default = i64::try_from(default_limit(kind)).unwrap_or(i64::MAX);
+        let limit = fields.number::<i64>(name, default)?;
+        Ok::<_, Fault>(limit.map(quota_to_limit))
     };
     let mut limits = LimitProjectRequest { project, ..LimitProjectRequest::default() };
-    limits.load_balancers_max = limit("load_balancer", Kind::Balancer)?;
-    limits.listeners_max = limit("listener", Kind::Listener)?;
-    limits.pools_max = limit("pool", Kind::Pool)?;
-    limits.members_max = limit("member", Kind::Member)?;
-    let quota = octavia.limit(&visit, limits).await?;
+    limits.load_balancers_max = read_limit("load_balancer", Kind::Balancer)?;
+    limits.listeners_max = read_limit("listener", Kind::Listener)?;
+    limits.pools_max = read_limit("pool", Kind::Pool)?;
+    limits.members_max = read_limit("member", Kind::Member)?;
+    let quota = octavia.set_limits(&context, limits).await?;
     Ok(Answer(StatusCode::ACCEPTED, json!({ KIND: quota })))
 }
 
 pub(super) async fn reset(
     State(octavia): State<Octavia>,
     Path(project): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let mut limits = LimitProjectRequest { project, ..LimitProjectRequest::default() };
-    limits.load_balancers_max = Some(usual(Kind::Balancer));
-    limits.listeners_max = Some(usual(Kind::Listener));
-    limits.pools_max = Some(usual(Kind::Pool));
-    limits.members_max = Some(usual(Kind::Member));
-    octavia.limit(&visit, limits).await?;
+    limits.load_balancers_max = Some(default_limit(Kind::Balancer));
+    limits.listeners_max = Some(default_limit(Kind::Listener));
+    limits.pools_max = Some(default_limit(Kind::Pool));
+    limits.members_max = Some(default_limit(Kind::Member));
+    octavia.set_limits(&context, limits).await?;
     Ok(StatusCode::NO_CONTENT)
 }

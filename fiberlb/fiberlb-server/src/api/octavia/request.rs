@@ -16,7 +16,7 @@ use crate::api::Caller;
 /// Concurrent requests that project members share. The rest of the port's capacity stays free for operators.
 const MEMBER_REQUESTS_MAX: usize = 1_024;
 
-/// A request of somebody who has logged in.
+/// The context of an authenticated request.
 #[derive(Debug)]
 pub(super) struct RequestContext {
     inner: openstack::RequestContext,
@@ -36,9 +36,9 @@ impl FromRequestParts<Octavia> for RequestContext {
 
     async fn from_request_parts(parts: &mut Parts, octavia: &Octavia) -> Result<Self, Fault> {
         let inner =
-            openstack::RequestContext::read(parts, &octavia.keystone).await.map_err(Fault::Unknown)?;
+            openstack::RequestContext::read(parts, &octavia.keystone).await.map_err(Fault::Keystone)?;
         let busy = || {
-            Fault::Told(
+            Fault::Octavia(
                 StatusCode::TOO_MANY_REQUESTS,
                 "The project has too many requests in progress.".to_owned(),
             )
@@ -54,7 +54,7 @@ impl FromRequestParts<Octavia> for RequestContext {
 }
 
 impl RequestContext {
-    /// Lets the caller in, as the gRPC API does.
+    /// Authorizes the caller for `action`, as the gRPC API does.
     pub(super) fn caller(&self, action: Action) -> Result<Caller, Fault> {
         Ok(Caller::admit(&self.request(()), action)?)
     }

@@ -1,7 +1,7 @@
-//! `/v1/secrets` of Barbican's API, where Octavia's clients store a certificate before they name it at a listener.
+//! Barbican's `/v1/secrets`, where Octavia clients store a certificate before referencing it from a listener.
 //!
-//! Behind each secret is a certificate of ours, or a part of one, of which [`containers`] make a whole, or a list of revoked ones. What is
-//! none of these is refused.
+//! A secret is a FiberLB certificate, a part of one that [`containers`] assemble, or a certificate revocation
+//! list. Any other content is rejected.
 
 use axum::{
     Router,
@@ -14,7 +14,7 @@ use axum::{
 use metadata_store::Version;
 use photon_projects::{
     keystone::{Address, date},
-    openstack::of_version,
+    openstack::version_document,
 };
 use photon_runtime::Action;
 use serde_json::{Map, Value, json};
@@ -23,93 +23,96 @@ use zeroize::Zeroizing;
 
 use super::{
     Octavia, containers,
-    enums::undone,
+    enums::unsupported_option,
     fault::Fault,
     fields::Fields,
     request::{Answer, RequestContext},
 };
 use crate::{
-    api::Place,
-    certificates::decode,
-    editor::{DeleteCertificate, KeepSecret, Stored},
+    api::ResourceRef,
+    certificates::decode_base64,
+    editor::{DeleteCertificate, StoreSecret, Stored},
     metadata::{keys::Kind, records::CertificateRecord},
 };
 
-/// Where Barbican's API begins.
+/// The path prefix of Barbican's API.
 pub(super) const PATH: &str = "/key-manager";
-/// It is below each of these: with the catalogue's path, and for who is told the port alone.
+/// The base paths: with the catalog's prefix and, for clients configured with only the port, without it.
 const BASES: [&str; 2] = ["/key-manager/v1", "/v1"];
-/// Barbican's own.
-const PAGE: usize = 10;
-const PAGE_MAX: usize = 100;
+/// Barbican's default page size.
+const PAGE_SIZE_DEFAULT: usize = 10;
+const PAGE_SIZE_MAX: usize = 100;
 
 pub(super) fn routes() -> Router<Octavia> {
     let root: Router<Octavia> =
         Router::new().route(PATH, get(versions)).route("/key-manager/", get(versions));
-    BASES.iter().fold(root, |routes, base| routes.merge(below(base)))
+    BASES.iter().fold(root, |routes, base| routes.merge(routes_under(base)))
 }
 
-/// Clients of Python's write a slash behind the path when they create something.
-fn below(base: &str) -> Router<Octavia> {
-    let at = |path: &str| format!("{base}/{path}");
+/// Returns Barbican's routes under `base`. Python clients add a trailing slash when they create a resource.
+fn routes_under(base: &str) -> Router<Octavia> {
+    let under_base = |path: &str| format!("{base}/{path}");
     Router::new()
         .route(base, get(version))
-        .route(&at(""), get(version))
-        .route(&at("secrets"), get(list).post(create))
-        .route(&at("secrets/"), get(list).post(create))
-        .route(&at("secrets/{id}"), get(show).delete(delete))
-        .route(&at("secrets/{id}/payload"), get(payload))
-        .route(&at("containers"), get(containers::list).post(containers::create))
-        .route(&at("containers/"), get(containers::list).post(containers::create))
-        .route(&at("containers/{id}"), get(containers::show).delete(delete))
+        .route(&under_base(""), get(version))
+        .route(&under_base("secrets"), get(list).post(create))
+        .route(&under_base("secrets/"), get(list).post(create))
+        .route(&under_base("secrets/{id}"), get(show).delete(delete))
+        .route(&under_base("secrets/{id}/payload"), get(payload))
+        .route(&under_base("containers"), get(containers::list).post(containers::create))
+        .route(&under_base("containers/"), get(containers::list).post(containers::create))
+        .route(&under_base("containers/{id}"), get(containers::show).delete(delete))
 }
 
 async fn versions(Address(address): Address) -> Answer {
-    let version = of_version("v1", "stable", &format!("{address}{PATH}/v1/"));
+    let version = version_document("v1", "stable", &format!("{address}{PATH}/v1/"));
     Answer(StatusCode::OK, json!({ "versions": [version] }))
 }
 
 async fn version(Address(address): Address, uri: Uri) -> Answer {
     let url = format!("{address}{}", uri.path());
-    Answer(StatusCode::OK, json!({ "version": of_version("v1", "stable", &url) }))
+    Answer(StatusCode::OK, json!({ "version": version_document("v1", "stable", &url) }))
 }
 
-/// What clients call a certificate, whether it was a secret or a container. So a listener shows it as it was named there.
+/// Returns the reference URL of a certificate. Secrets and containers share one form, so a listener echoes
+/// the reference that the client gave it.
 pub(super) fn reference(address: &str, id: &str) -> String {
     format!("{address}{PATH}/v1/secrets/{id}")
 }
 
-/// The id behind a reference, wherever that leads: a client may know us by another address.
-pub(super) fn referred(field: &str, reference: &str) -> Result<Uuid, Fault> {
+/// Extracts the id from a reference URL. The rest is ignored, because the client may reach this server by
+/// another address.
+pub(super) fn parse_reference(field: &str, reference: &str) -> Result<Uuid, Fault> {
     let id = reference.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-    let malformed =
-        |_error| Fault::value(field, reference, "It has to end with the id of a secret or container.");
+    let malformed = |_error| {
+        Fault::invalid_value(field, reference, "It has to end with the id of a secret or container.")
+    };
     Uuid::try_parse(id).map_err(malformed)
 }
 
 impl Octavia {
-    /// The certificates of the project of the login.
+    /// Lists the certificates in the login's project.
     pub(super) async fn certificates(
         &self,
-        visit: &RequestContext,
+        context: &RequestContext,
     ) -> Result<Vec<Stored<CertificateRecord>>, Fault> {
-        let project = self.home(visit, &visit.caller(Action::Read)?, "").await?;
+        let project = self.resolve_project(context, &context.caller(Action::Read)?, "").await?;
         Ok(self.api.editor.objects(Kind::Certificate, &project).await?)
     }
 
     pub(super) async fn certificate(
         &self,
-        visit: &RequestContext,
+        context: &RequestContext,
         id: &str,
     ) -> Result<Stored<CertificateRecord>, Fault> {
-        let Place { project, id } =
-            self.find(visit, &visit.caller(Action::Read)?, Kind::Certificate, id).await?;
+        let ResourceRef { project, id } =
+            self.find(context, &context.caller(Action::Read)?, Kind::Certificate, id).await?;
         Ok(self.api.editor.object(Kind::Certificate, &project, id).await?)
     }
 }
 
-/// What secrets and containers have, for a client that thinks that we are at this address.
-pub(super) fn common(stored: &Stored<CertificateRecord>) -> Value {
+/// Renders the fields that secrets and containers share.
+pub(super) fn common_fields(stored: &Stored<CertificateRecord>) -> Value {
     let CertificateRecord { name, stamp, .. } = &stored.record;
     json!({
         "name": if name.is_empty() { Value::Null } else { name.as_str().into() },
@@ -119,75 +122,83 @@ pub(super) fn common(stored: &Stored<CertificateRecord>) -> Value {
     })
 }
 
-fn shown(stored: &Stored<CertificateRecord>, address: &str) -> Value {
+fn render_secret(stored: &Stored<CertificateRecord>, address: &str) -> Value {
     let CertificateRecord { chain, sealed_key, .. } = &stored.record;
-    let (kind, content) = match (chain.is_empty(), sealed_key.is_empty()) {
+    let (kind, content_type) = match (chain.is_empty(), sealed_key.is_empty()) {
         (false, true) => ("certificate", "text/plain"),
         (true, false) => ("private", "text/plain"),
-        // Lists of revoked certificates.
+        // A certificate revocation list.
         (true, true) => ("opaque", "text/plain"),
         (false, false) => ("opaque", "application/octet-stream"),
     };
-    let mut secret = common(stored);
+    let mut secret = common_fields(stored);
     secret["secret_ref"] = reference(address, &stored.id.to_string()).into();
     secret["secret_type"] = kind.into();
-    secret["content_types"] = json!({ "default": content });
+    secret["content_types"] = json!({ "default": content_type });
     for unused in ["algorithm", "bit_length", "mode", "expiration"] {
         secret[unused] = Value::Null;
     }
     secret
 }
 
-/// A page of a list, as Barbican counts them.
-pub(super) fn page(name: &str, items: Vec<Value>, visit: &RequestContext) -> Answer {
-    let number = |name: &str| visit.query.get(name).and_then(|text| text.parse::<usize>().ok());
-    let (offset, limit) = (number("offset").unwrap_or(0), number("limit").unwrap_or(PAGE).min(PAGE_MAX));
-    let is_wanted = |item: &Value| visit.query.get("name").is_none_or(|name| item["name"] == name);
-    let items: Vec<Value> = items.into_iter().filter(is_wanted).collect();
-    let (total, next) = (items.len(), offset.saturating_add(limit));
+/// Builds one page of a list response, with Barbican's `offset` and `limit` pagination.
+pub(super) fn page(name: &str, items: Vec<Value>, context: &RequestContext) -> Answer {
+    let number = |name: &str| context.query.get(name).and_then(|text| text.parse::<usize>().ok());
+    let offset = number("offset").unwrap_or(0);
+    let limit = number("limit").unwrap_or(PAGE_SIZE_DEFAULT).min(PAGE_SIZE_MAX);
+    let matches_name = |item: &Value| context.query.get("name").is_none_or(|name| item["name"] == name);
+    let items: Vec<Value> = items.into_iter().filter(matches_name).collect();
+    let total = items.len();
+    let next = offset.saturating_add(limit);
     let items: Vec<Value> = items.into_iter().skip(offset).take(limit).collect();
     let mut document = Map::new();
     document.insert(name.to_owned(), items.into());
     document.insert("total".to_owned(), total.into());
     if limit > 0 && next < total {
-        let others = visit.query.without(&["limit", "offset"]);
-        let url = format!("{}?{others}limit={limit}&offset={next}", visit.url);
+        let other_params = context.query.without(&["limit", "offset"]);
+        let url = format!("{}?{other_params}limit={limit}&offset={next}", context.url);
         document.insert("next".to_owned(), url.into());
     }
     Answer(StatusCode::OK, document.into())
 }
 
-async fn list(State(octavia): State<Octavia>, visit: RequestContext) -> Result<Answer, Fault> {
-    let certificates = octavia.certificates(&visit).await?;
+async fn list(State(octavia): State<Octavia>, context: RequestContext) -> Result<Answer, Fault> {
+    let certificates = octavia.certificates(&context).await?;
     let secrets = certificates.iter().filter(|stored| stored.record.parts.is_empty());
-    let secrets = secrets.map(|stored| shown(stored, &visit.address)).collect();
-    Ok(page("secrets", secrets, &visit))
+    let secrets = secrets.map(|stored| render_secret(stored, &context.address)).collect();
+    Ok(page("secrets", secrets, &context))
 }
 
-async fn create(State(octavia): State<Octavia>, visit: RequestContext, body: Bytes) -> Result<Answer, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let project = octavia.home(&visit, &caller, "").await?;
-    let (name, file) = wanted(&body)?;
-    let change = KeepSecret { name: &name, file: &file };
+async fn create(
+    State(octavia): State<Octavia>,
+    context: RequestContext,
+    body: Bytes,
+) -> Result<Answer, Fault> {
+    let caller = context.caller(Action::Write)?;
+    let project = octavia.resolve_project(&context, &caller, "").await?;
+    let (name, file) = parse_secret(&body)?;
+    let change = StoreSecret { name: &name, file: &file };
     let ((id, _), _) = octavia.api.editor.edit(&project, &caller.author(), &change).await?;
-    let reference = reference(&visit.address, &id.to_string());
+    let reference = reference(&context.address, &id.to_string());
     Ok(Answer(StatusCode::CREATED, json!({ "secret_ref": reference })))
 }
 
-/// The name of a new secret, and the file that is in it.
-fn wanted(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
+/// Parses a request to create a secret. Returns the name and the decoded payload.
+fn parse_secret(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
     let mut fields = Fields::whole("secret", body)?;
-    let payload = Zeroizing::new(fields.needed("payload")?);
-    let file = match fields.said("payload_content_encoding")?.as_deref() {
+    let payload = Zeroizing::new(fields.required_text("payload")?);
+    let file = match fields.non_empty_text("payload_content_encoding")?.as_deref() {
         None => Zeroizing::new(payload.as_bytes().to_vec()),
         Some("base64") => {
             let malformed = || Fault::invalid("The payload is not valid base64.");
-            decode(payload.as_bytes()).ok_or_else(malformed)?
+            decode_base64(payload.as_bytes()).ok_or_else(malformed)?
         }
-        Some(other) => return Err(Fault::value("payload_content_encoding", other, "It has to be base64.")),
+        Some(other) => {
+            return Err(Fault::invalid_value("payload_content_encoding", other, "It has to be base64."));
+        }
     };
-    if fields.said("expiration")?.is_some() {
-        return Err(undone("expiration of a secret"));
+    if fields.non_empty_text("expiration")?.is_some() {
+        return Err(unsupported_option("expiration of a secret"));
     }
     Ok((fields.text("name")?.unwrap_or_default(), file))
 }
@@ -195,22 +206,22 @@ fn wanted(body: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>), Fault> {
 async fn show(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let stored = octavia.certificate(&visit, &id).await?;
-    Ok(Answer(StatusCode::OK, shown(&stored, &visit.address)))
+    let stored = octavia.certificate(&context, &id).await?;
+    Ok(Answer(StatusCode::OK, render_secret(&stored, &context.address)))
 }
 
-/// What is in a secret, unless that is a private key.
+/// Returns a secret's payload, unless it contains a private key.
 async fn payload(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Response, Fault> {
-    let CertificateRecord { chain, sealed_key, crl, .. } = octavia.certificate(&visit, &id).await?.record;
+    let CertificateRecord { chain, sealed_key, crl, .. } = octavia.certificate(&context, &id).await?.record;
     if !sealed_key.is_empty() {
-        let words = "A private key is never returned.".to_owned();
-        return Err(Fault::Told(StatusCode::FORBIDDEN, words));
+        let message = "A private key is never returned.".to_owned();
+        return Err(Fault::Octavia(StatusCode::FORBIDDEN, message));
     }
     Ok(([(CONTENT_TYPE, "text/plain")], chain + &crl).into_response())
 }
@@ -219,10 +230,10 @@ async fn payload(
 async fn delete(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let caller = visit.caller(Action::Write)?;
-    let Place { project, id } = octavia.find(&visit, &caller, Kind::Certificate, &id).await?;
+    let caller = context.caller(Action::Write)?;
+    let ResourceRef { project, id } = octavia.find(&context, &caller, Kind::Certificate, &id).await?;
     let change = DeleteCertificate { id, expected: Version::ABSENT };
     octavia.api.editor.edit(&project, &caller.author(), &change).await?;
     Ok(StatusCode::NO_CONTENT)

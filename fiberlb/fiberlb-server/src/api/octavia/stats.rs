@@ -1,4 +1,4 @@
-//! `/stats` of load balancers and listeners: what has passed there, on all machines together.
+//! `/stats` of load balancers and listeners: traffic counters, summed over all nodes.
 
 use std::collections::BTreeSet;
 
@@ -23,29 +23,29 @@ use crate::{
 pub(super) async fn balancer(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Balancer, &id).await?;
-    let site = octavia.site(&place.project, place.id).await?;
-    let listeners = site.standing().tree.listeners.iter().map(|listener| listener.id).collect();
-    octavia.passed(&listeners).await
+    let resource = octavia.find(&context, &context.caller(Action::Read)?, Kind::Balancer, &id).await?;
+    let lookup = octavia.look_up_balancer(&resource.project, resource.id).await?;
+    let listeners = lookup.status().tree.listeners.iter().map(|listener| listener.id).collect();
+    octavia.stats_response(&listeners).await
 }
 
 pub(super) async fn listener(
     State(octavia): State<Octavia>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let place = octavia.find(&visit, &visit.caller(Action::Read)?, Kind::Listener, &id).await?;
-    octavia.api.editor.object::<ListenerRecord>(Kind::Listener, &place.project, place.id).await?;
-    octavia.passed(&[place.id].into()).await
+    let resource = octavia.find(&context, &context.caller(Action::Read)?, Kind::Listener, &id).await?;
+    octavia.api.editor.object::<ListenerRecord>(Kind::Listener, &resource.project, resource.id).await?;
+    octavia.stats_response(&[resource.id].into()).await
 }
 
 impl Octavia {
-    /// What has passed at all of these listeners.
-    async fn passed(&self, listeners: &BTreeSet<Uuid>) -> Result<Answer, Fault> {
-        let passed = self.api.machines.sums(listeners).await?;
-        let sum = passed.into_values().fold(Sums::default(), Sums::plus);
+    /// Builds a response with the total traffic of `listeners`.
+    async fn stats_response(&self, listeners: &BTreeSet<Uuid>) -> Result<Answer, Fault> {
+        let traffic = self.api.nodes.traffic_totals(listeners).await?;
+        let sum = traffic.into_values().fold(Sums::default(), Sums::plus);
         let stats = json!({
             "active_connections": sum.connections_open,
             "total_connections": sum.connections,

@@ -1,4 +1,5 @@
-//! Resources in Octavia's representation. What it has fields for and FiberLB does not do yet is shown as not used.
+//! Renders resources in Octavia's representation. Fields for features that FiberLB lacks get their empty or
+//! default values.
 
 mod policies;
 mod tls;
@@ -11,11 +12,12 @@ use uuid::Uuid;
 pub(super) use self::policies::{policy, rule};
 use super::{
     enums::{
-        ALGORITHM, LISTENER_PROTOCOL, MONITOR_TYPE, PERSISTENCE_TYPE, POOL_PROTOCOL, PROVIDER, introduced,
+        ALGORITHM, LISTENER_PROTOCOL, MONITOR_TYPE, PERSISTENCE_TYPE, POOL_PROTOCOL, PROVIDER,
+        proxy_protocol_name,
     },
-    networks::{MACHINES, of_pool},
-    specs::{EVERYWHERE, INSERTED, note},
-    status::{ResourceStatus, ScopedStatuses, Statuses},
+    networks::{NODE_SUBNET_ID, pool_subnet_id},
+    specs::{FORWARDED_HEADERS, WILDCARD_ADDRESS, note},
+    status::{MemberEntry, ResourceStatus, Statuses},
 };
 use crate::{
     api::wire,
@@ -25,11 +27,11 @@ use crate::{
         records::{ListenerRecord, Stamp},
         tls::CertificateHeader,
     },
-    status::Branch,
+    status::PoolTree,
 };
 
-/// What everything has.
-struct Common<'a> {
+/// The fields that all resource kinds share.
+struct CommonFields<'a> {
     id: &'a str,
     name: &'a str,
     project: &'a str,
@@ -39,12 +41,12 @@ struct Common<'a> {
     statuses: Statuses,
 }
 
-impl Common<'_> {
-    /// With what only its kind has.
-    fn with(&self, own: Value) -> Value {
+impl CommonFields<'_> {
+    /// Renders the common fields, merged with the kind-specific ones.
+    fn render_with(&self, specific: Value) -> Value {
         let [created, updated] = self.times_unix_ms.map(date);
         let tags = self.notes.and_then(|notes| notes.tags.as_ref()).map(|tags| tags.tags.as_slice());
-        let mut whole = json!({
+        let mut object = json!({
             "id": self.id,
             "name": self.name,
             "project_id": self.project,
@@ -55,10 +57,10 @@ impl Common<'_> {
             "operating_status": self.statuses.operating,
             "tags": tags.unwrap_or_default(),
         });
-        if let (Value::Object(whole), Value::Object(mut own)) = (&mut whole, own) {
-            whole.append(&mut own);
+        if let (Value::Object(object), Value::Object(mut specific)) = (&mut object, specific) {
+            object.append(&mut specific);
         }
-        whole
+        object
     }
 }
 
@@ -70,38 +72,39 @@ fn ids(ids: impl Iterator<Item = Uuid>) -> Value {
     ids.map(|id| json!({ "id": id.to_string() })).collect()
 }
 
-/// A text, or null if it is empty.
-fn said(text: &str) -> Value {
+fn string_or_null(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { text.into() }
 }
 
-pub(super) fn balancer(standing: ResourceStatus<'_>, pools: &AddressPools) -> Value {
-    let tree = standing.tree;
-    let pool = tree.balancer.record.address.and_then(|address| pools.of(address));
-    let shown = wire::balancer(tree.balancer.clone(), String::new());
-    let common = Common {
-        id: &shown.id,
-        name: &shown.name,
-        project: &shown.project_id,
-        is_enabled: shown.admin_state_up,
+pub(super) fn balancer(status: ResourceStatus<'_>, pools: &AddressPools) -> Value {
+    let tree = status.tree;
+    let pool = tree.balancer.record.address.and_then(|address| pools.containing(address));
+    let proto = wire::balancer(tree.balancer.clone(), String::new());
+    let common = CommonFields {
+        id: &proto.id,
+        name: &proto.name,
+        project: &proto.project_id,
+        is_enabled: proto.admin_state_up,
         times_unix_ms: times(&tree.balancer.record.stamp),
-        notes: shown.notes.as_ref(),
-        statuses: standing.balancer(),
+        notes: proto.notes.as_ref(),
+        statuses: status.balancer(),
     };
-    let noted = |name: &str, usual: &str| match note(shown.notes.as_ref(), name) {
-        Value::Null => usual.into(),
-        noted => noted,
+    let note_or = |name: &str, default: &str| match note(proto.notes.as_ref(), name) {
+        Value::Null => default.into(),
+        value => value,
     };
     let vip = tree.balancer.record.vip;
-    // A note may say anything; an address is where it is.
-    let place = |name: &str| pool.map_or_else(|| noted(name, MACHINES), |(pool, _)| of_pool(pool).into());
-    common.with(json!({
-        "description": shown.description,
+    // The pool that contains the address takes precedence over the note, which can hold any value.
+    let placement_id = |name: &str| {
+        pool.map_or_else(|| note_or(name, NODE_SUBNET_ID), |(pool, _)| pool_subnet_id(pool).into())
+    };
+    common.render_with(json!({
+        "description": proto.description,
         "provider": PROVIDER,
-        "vip_address": if shown.vip_address.is_empty() { EVERYWHERE } else { shown.vip_address.as_str() },
-        "vip_network_id": vip.map_or_else(|| place("vip_network_id"), |vip| json!(vip.network)),
-        "vip_subnet_id": vip.map_or_else(|| place("vip_subnet_id"), |vip| json!(vip.subnet)),
-        "vip_port_id": noted("vip_port_id", &shown.id),
+        "vip_address": if proto.vip_address.is_empty() { WILDCARD_ADDRESS } else { proto.vip_address.as_str() },
+        "vip_network_id": vip.map_or_else(|| placement_id("vip_network_id"), |vip| json!(vip.network)),
+        "vip_subnet_id": vip.map_or_else(|| placement_id("vip_subnet_id"), |vip| json!(vip.subnet)),
+        "vip_port_id": note_or("vip_port_id", &proto.id),
         "vip_qos_policy_id": null,
         "vip_vnic_type": "normal",
         "vip_sg_ids": [],
@@ -113,208 +116,206 @@ pub(super) fn balancer(standing: ResourceStatus<'_>, pools: &AddressPools) -> Va
     }))
 }
 
-/// A listener, for a client that thinks that we are at this address.
-pub(super) fn listener(
-    standing: ResourceStatus<'_>,
-    stored: &Stored<ListenerRecord>,
-    address: &str,
-) -> Value {
-    let shown = wire::listener(stored.clone());
-    let common = Common {
-        id: &shown.id,
-        name: &shown.name,
-        project: &shown.project_id,
-        is_enabled: shown.admin_state_up,
+/// Renders a listener. `address` is this server's base URL as the client sees it.
+pub(super) fn listener(status: ResourceStatus<'_>, stored: &Stored<ListenerRecord>, address: &str) -> Value {
+    let proto = wire::listener(stored.clone());
+    let common = CommonFields {
+        id: &proto.id,
+        name: &proto.name,
+        project: &proto.project_id,
+        is_enabled: proto.admin_state_up,
         times_unix_ms: times(&stored.record.stamp),
-        notes: shown.notes.as_ref(),
-        statuses: standing.listener(stored),
+        notes: proto.notes.as_ref(),
+        statuses: status.listener(stored),
     };
-    let noted = |name: &str| {
-        let note = note(shown.notes.as_ref(), name);
+    let json_note = |name: &str| {
+        let note = note(proto.notes.as_ref(), name);
         note.as_str().and_then(|text| serde_json::from_str::<Value>(text).ok())
     };
-    let limit = if shown.connection_limit == 0 { -1 } else { i64::from(shown.connection_limit) };
-    let own = json!({
-        "description": shown.description,
-        "protocol": noted_protocol(shown.notes.as_ref(), LISTENER_PROTOCOL.show(shown.protocol)),
-        "protocol_port": shown.protocol_port,
+    let limit = if proto.connection_limit == 0 { -1 } else { i64::from(proto.connection_limit) };
+    let specific = json!({
+        "description": proto.description,
+        "protocol": noted_protocol(proto.notes.as_ref(), LISTENER_PROTOCOL.name(proto.protocol)),
+        "protocol_port": proto.protocol_port,
         "connection_limit": limit,
-        "default_pool_id": said(&shown.default_pool_id),
-        "loadbalancers": [{ "id": shown.load_balancer_id }],
-        "timeout_client_data": shown.timeout_client_data_ms,
-        "timeout_member_connect": shown.timeout_member_connect_ms,
-        "timeout_member_data": shown.timeout_member_data_ms,
-        "timeout_tcp_inspect": noted("timeout_tcp_inspect").unwrap_or_else(|| json!(0)),
-        "insert_headers": inserted(&shown, &noted("insert_headers").unwrap_or_default()),
+        "default_pool_id": string_or_null(&proto.default_pool_id),
+        "loadbalancers": [{ "id": proto.load_balancer_id }],
+        "timeout_client_data": proto.timeout_client_data_ms,
+        "timeout_member_connect": proto.timeout_member_connect_ms,
+        "timeout_member_data": proto.timeout_member_data_ms,
+        "timeout_tcp_inspect": json_note("timeout_tcp_inspect").unwrap_or_else(|| json!(0)),
+        "insert_headers": render_insert_headers(&proto, &json_note("insert_headers").unwrap_or_default()),
         "l7policies": ids(stored.record.handling.policies.iter().map(|policy| policy.id)),
-        "allowed_cidrs": some(&shown.allowed_cidrs),
+        "allowed_cidrs": list_or_null(&proto.allowed_cidrs),
     });
-    common.with(joined(own, tls::listener(&shown, address)))
+    common.render_with(merge_objects(specific, tls::listener(&proto, address)))
 }
 
-/// The headers that members get from a listener, and those that it was told to leave out.
-fn inserted(shown: &Listener, noted: &Value) -> Value {
-    let headers = shown.insert_headers.unwrap_or_default();
-    let is_http = [ListenerProtocol::Http, ListenerProtocol::TerminatedHttps].contains(&shown.protocol());
+/// Renders `insert_headers`: the headers that the listener inserts, and those that the client explicitly
+/// disabled.
+fn render_insert_headers(proto: &Listener, requested: &Value) -> Value {
+    let headers = proto.insert_headers.unwrap_or_default();
+    let is_http = [ListenerProtocol::Http, ListenerProtocol::TerminatedHttps].contains(&proto.protocol());
     let is_inserted = [headers.x_forwarded_for, headers.x_forwarded_port, headers.x_forwarded_proto];
-    let usual = is_inserted.map(|is_inserted| is_http && is_inserted == Some(true));
-    let of_certificates = CertificateHeader::ALL.map(|header| {
-        let mut told = shown.tls.iter().flat_map(|tls| &tls.client_certificate_headers);
-        (header.name(), told.any(|name| name == header.name()))
+    let forwarded_flags = is_inserted.map(|is_inserted| is_http && is_inserted == Some(true));
+    let certificate_headers = CertificateHeader::ALL.map(|header| {
+        let mut configured = proto.tls.iter().flat_map(|tls| &tls.client_certificate_headers);
+        (header.name(), configured.any(|name| name == header.name()))
     });
-    let told = INSERTED.into_iter().zip(usual).chain(of_certificates).filter_map(|(name, is_inserted)| {
-        let is_told = is_inserted || noted.get(name).is_some();
-        is_told.then(|| (name.to_owned(), Value::from(is_inserted.to_string())))
-    });
-    Value::Object(told.collect())
+    let entries = FORWARDED_HEADERS.into_iter().zip(forwarded_flags).chain(certificate_headers).filter_map(
+        |(name, is_inserted)| {
+            let is_listed = is_inserted || requested.get(name).is_some();
+            is_listed.then(|| (name.to_owned(), Value::from(is_inserted.to_string())))
+        },
+    );
+    Value::Object(entries.collect())
 }
 
-/// The protocol that Octavia's client has named, where that is another word for the same.
-fn noted_protocol(notes: Option<&Notes>, usual: &str) -> Value {
+/// Returns the protocol alias that the client used, if a note records one, or else `default`.
+fn noted_protocol(notes: Option<&Notes>, default: &str) -> Value {
     match note(notes, "protocol") {
-        Value::Null => usual.into(),
-        noted => noted,
+        Value::Null => default.into(),
+        value => value,
     }
 }
 
-/// A list, or null if it is empty.
-fn some(list: &[String]) -> Value {
+fn list_or_null(list: &[String]) -> Value {
     if list.is_empty() { Value::Null } else { list.into() }
 }
 
-fn joined(mut one: Value, other: Value) -> Value {
-    if let (Value::Object(one), Value::Object(mut other)) = (&mut one, other) {
-        one.append(&mut other);
+fn merge_objects(mut base: Value, extra: Value) -> Value {
+    if let (Value::Object(base), Value::Object(mut extra)) = (&mut base, extra) {
+        base.append(&mut extra);
     }
-    one
+    base
 }
 
-/// A pool, for a client that thinks that we are at this address.
-pub(super) fn pool(standing: ResourceStatus<'_>, branch: &Branch, address: &str) -> Value {
-    let shown = wire::pool(branch.pool.clone());
-    let common = Common {
-        id: &shown.id,
-        name: &shown.name,
-        project: &shown.project_id,
-        is_enabled: shown.admin_state_up,
+/// Renders a pool. `address` is this server's base URL as the client sees it.
+pub(super) fn pool(status: ResourceStatus<'_>, branch: &PoolTree, address: &str) -> Value {
+    let proto = wire::pool(branch.pool.clone());
+    let common = CommonFields {
+        id: &proto.id,
+        name: &proto.name,
+        project: &proto.project_id,
+        is_enabled: proto.admin_state_up,
         times_unix_ms: times(&branch.pool.record.stamp),
-        notes: shown.notes.as_ref(),
-        statuses: standing.pool(branch),
+        notes: proto.notes.as_ref(),
+        statuses: status.pool(branch),
     };
-    let usual = || noted_protocol(shown.notes.as_ref(), POOL_PROTOCOL.show(shown.protocol));
-    let listeners = standing.tree.listeners.iter();
+    let default = || noted_protocol(proto.notes.as_ref(), POOL_PROTOCOL.name(proto.protocol));
+    let listeners = status.tree.listeners.iter();
     let listeners = listeners.filter(|listener| listener.record.pools().contains(&branch.pool.id));
-    let own = json!({
-        "description": shown.description,
-        "protocol": introduced(shown.proxy_protocol()).map_or_else(usual, Value::from),
-        "lb_algorithm": ALGORITHM.show(shown.lb_algorithm),
-        "loadbalancers": [{ "id": shown.load_balancer_id }],
+    let specific = json!({
+        "description": proto.description,
+        "protocol": proxy_protocol_name(proto.proxy_protocol()).map_or_else(default, Value::from),
+        "lb_algorithm": ALGORITHM.name(proto.lb_algorithm),
+        "loadbalancers": [{ "id": proto.load_balancer_id }],
         "listeners": ids(listeners.map(|listener| listener.id)),
         "members": ids(branch.members.iter().map(|(_, _, member)| member.id)),
         "healthmonitor_id": monitor_id(branch),
-        "session_persistence": shown.session_persistence.as_ref().map(persistence),
+        "session_persistence": proto.session_persistence.as_ref().map(persistence),
     });
-    common.with(joined(own, tls::pool(&shown.tls.unwrap_or_default(), address)))
+    common.render_with(merge_objects(specific, tls::pool(&proto.tls.unwrap_or_default(), address)))
 }
 
-fn persistence(shown: &SessionPersistence) -> Value {
+fn persistence(proto: &SessionPersistence) -> Value {
     json!({
-        "type": PERSISTENCE_TYPE.show(shown.r#type),
-        "cookie_name": said(&shown.cookie_name),
+        "type": PERSISTENCE_TYPE.name(proto.r#type),
+        "cookie_name": string_or_null(&proto.cookie_name),
         "persistence_timeout": null,
         "persistence_granularity": null,
     })
 }
 
-pub(super) fn member(standing: ResourceStatus<'_>, branch: &Branch, seated: &ScopedStatuses) -> Value {
+pub(super) fn member(status: ResourceStatus<'_>, branch: &PoolTree, entry: &MemberEntry) -> Value {
     let pool = &branch.pool;
-    let shown: Member = wire::seated(&pool.project, pool.id, seated.clone());
-    let common = Common {
-        id: &shown.id,
-        name: &shown.name,
-        project: &shown.project_id,
-        is_enabled: shown.admin_state_up,
-        times_unix_ms: times(&seated.2.stamp),
-        notes: shown.notes.as_ref(),
-        statuses: standing.member(branch, seated),
+    let proto: Member = wire::member_from_entry(&pool.project, pool.id, entry.clone());
+    let common = CommonFields {
+        id: &proto.id,
+        name: &proto.name,
+        project: &proto.project_id,
+        is_enabled: proto.admin_state_up,
+        times_unix_ms: times(&entry.2.stamp),
+        notes: proto.notes.as_ref(),
+        statuses: status.member(branch, entry),
     };
-    let port = if shown.monitor_port == 0 { Value::Null } else { shown.monitor_port.into() };
-    common.with(json!({
-        "address": shown.address,
-        "protocol_port": shown.protocol_port,
-        "weight": shown.weight,
-        "backup": shown.backup,
-        "subnet_id": if shown.subnet_id.is_empty() { note(shown.notes.as_ref(), "subnet_id") } else { json!(shown.subnet_id) },
-        "monitor_address": said(&shown.monitor_address),
+    let port = if proto.monitor_port == 0 { Value::Null } else { proto.monitor_port.into() };
+    common.render_with(json!({
+        "address": proto.address,
+        "protocol_port": proto.protocol_port,
+        "weight": proto.weight,
+        "backup": proto.backup,
+        "subnet_id": if proto.subnet_id.is_empty() { note(proto.notes.as_ref(), "subnet_id") } else { json!(proto.subnet_id) },
+        "monitor_address": string_or_null(&proto.monitor_address),
         "monitor_port": port,
         "vnic_type": "normal",
     }))
 }
 
-/// The id of a pool's monitor. Null if there is none.
-pub(super) fn monitor_id(branch: &Branch) -> Option<Uuid> {
-    branch.pool.record.monitor.as_ref().map(|monitor| monitor.about.id)
+/// Returns the id of a pool's monitor, if it has one.
+pub(super) fn monitor_id(branch: &PoolTree) -> Option<Uuid> {
+    branch.pool.record.monitor.as_ref().map(|monitor| monitor.common.id)
 }
 
-/// The health monitor of a pool; `None` if it has none.
-pub(super) fn monitor(standing: ResourceStatus<'_>, branch: &Branch) -> Option<Value> {
+/// Renders a pool's health monitor, if it has one.
+pub(super) fn monitor(status: ResourceStatus<'_>, branch: &PoolTree) -> Option<Value> {
     let id = monitor_id(branch)?.to_string();
     let pool = wire::pool(branch.pool.clone());
-    let shown: HealthMonitor = pool.health_monitor?;
-    let name = note(shown.notes.as_ref(), "name");
-    let timeout = note(shown.notes.as_ref(), "timeout").as_str().and_then(|noted| noted.parse::<u64>().ok());
-    let common = Common {
+    let proto: HealthMonitor = pool.health_monitor?;
+    let name = note(proto.notes.as_ref(), "name");
+    let timeout = note(proto.notes.as_ref(), "timeout").as_str().and_then(|value| value.parse::<u64>().ok());
+    let common = CommonFields {
         id: &id,
         name: name.as_str().unwrap_or_default(),
         project: &pool.project_id,
-        is_enabled: shown.admin_state_up,
+        is_enabled: proto.admin_state_up,
         times_unix_ms: times(&branch.pool.record.stamp),
-        notes: shown.notes.as_ref(),
-        statuses: standing.monitor(branch),
+        notes: proto.notes.as_ref(),
+        statuses: status.monitor(branch),
     };
-    Some(common.with(json!({
-        "type": MONITOR_TYPE.show(shown.r#type),
-        "delay": shown.delay_ms.div_ceil(1_000),
-        "timeout": timeout.unwrap_or_else(|| shown.timeout_ms.div_ceil(1_000)),
-        "max_retries": shown.max_retries,
-        "max_retries_down": shown.max_retries_down,
-        "http_method": said(&shown.http_method),
-        "url_path": said(&shown.url_path),
-        "expected_codes": said(&shown.expected_codes),
-        "domain_name": said(&shown.domain_name),
-        "http_version": (!shown.http_method.is_empty()).then_some(1.1),
+    Some(common.render_with(json!({
+        "type": MONITOR_TYPE.name(proto.r#type),
+        "delay": proto.delay_ms.div_ceil(1_000),
+        "timeout": timeout.unwrap_or_else(|| proto.timeout_ms.div_ceil(1_000)),
+        "max_retries": proto.max_retries,
+        "max_retries_down": proto.max_retries_down,
+        "http_method": string_or_null(&proto.http_method),
+        "url_path": string_or_null(&proto.url_path),
+        "expected_codes": string_or_null(&proto.expected_codes),
+        "domain_name": string_or_null(&proto.domain_name),
+        "http_version": (!proto.http_method.is_empty()).then_some(1.1),
         "pools": [{ "id": pool.id }],
     })))
 }
 
-/// How a load balancer and all that it has are.
-pub(super) fn statuses(standing: ResourceStatus<'_>) -> Value {
-    let tree = standing.tree;
-    let line = |id: Uuid, name: &str, Statuses { provisioning, operating }: Statuses| {
+/// Renders the status tree of a load balancer.
+pub(super) fn statuses(status: ResourceStatus<'_>) -> Value {
+    let tree = status.tree;
+    let summary = |id: Uuid, name: &str, Statuses { provisioning, operating }: Statuses| {
         let statuses = json!({ "provisioning_status": provisioning, "operating_status": operating });
-        joined(json!({ "id": id, "name": name }), statuses)
+        merge_objects(json!({ "id": id, "name": name }), statuses)
     };
-    let member = |branch: &Branch, seated: &ScopedStatuses| {
-        let (address, _, member) = seated;
-        let place = json!({ "address": address.ip(), "protocol_port": address.port() });
-        joined(line(member.id, &member.name, standing.member(branch, seated)), place)
+    let member = |branch: &PoolTree, entry: &MemberEntry| {
+        let (address, _, member) = entry;
+        let endpoint = json!({ "address": address.ip(), "protocol_port": address.port() });
+        merge_objects(summary(member.id, &member.name, status.member(branch, entry)), endpoint)
     };
-    let pool = |branch: &Branch| {
-        let members: Vec<_> = branch.members.iter().map(|seated| member(branch, seated)).collect();
-        let mut own = json!({ "members": members });
-        if let Some(monitor) = monitor(standing, branch) {
-            let shown = ["id", "name", "type", "provisioning_status", "operating_status"];
-            own["health_monitor"] =
-                shown.map(|name| (name.to_owned(), monitor[name].clone())).into_iter().collect();
+    let pool = |branch: &PoolTree| {
+        let members: Vec<_> = branch.members.iter().map(|entry| member(branch, entry)).collect();
+        let mut specific = json!({ "members": members });
+        if let Some(monitor) = monitor(status, branch) {
+            let field_names = ["id", "name", "type", "provisioning_status", "operating_status"];
+            specific["health_monitor"] =
+                field_names.map(|name| (name.to_owned(), monitor[name].clone())).into_iter().collect();
         }
-        joined(line(branch.pool.id, &branch.pool.record.name, standing.pool(branch)), own)
+        merge_objects(summary(branch.pool.id, &branch.pool.record.name, status.pool(branch)), specific)
     };
     let listener = |listener: &Stored<ListenerRecord>| {
         let pools = tree.pools.iter().filter(|branch| listener.record.pools().contains(&branch.pool.id));
         let pools = json!({ "pools": pools.map(pool).collect::<Vec<_>>() });
-        joined(line(listener.id, &listener.record.name, standing.listener(listener)), pools)
+        merge_objects(summary(listener.id, &listener.record.name, status.listener(listener)), pools)
     };
     let listeners = json!({ "listeners": tree.listeners.iter().map(listener).collect::<Vec<_>>() });
-    let balancer = line(tree.balancer.id, &tree.balancer.record.name, standing.balancer());
-    json!({ "statuses": { "loadbalancer": joined(balancer, listeners) } })
+    let balancer = summary(tree.balancer.id, &tree.balancer.record.name, status.balancer());
+    json!({ "statuses": { "loadbalancer": merge_objects(balancer, listeners) } })
 }

@@ -1,17 +1,18 @@
-//! Policies, and what hangs on them.
+//! Tests of L7 policies and the resources that they reference.
 
 use fiberlb_proto::v1::{PolicyRules, PolicySpec, RuleType, SessionPersistence, SessionPersistenceType};
 
 use super::*;
 
-fn refused<T: std::fmt::Debug>(answered: Result<T, Status>) -> (Code, String) {
-    let status = answered.unwrap_err();
+fn expect_error<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String) {
+    let status = result.unwrap_err();
     (status.code(), status.message().to_owned())
 }
 
-/// Requests for everything below a path go to a pool.
+/// Returns a policy that sends requests with the prefix `path` to `pool`.
 fn to_pool(name: &str, path: &str, pool: &str) -> PolicySpec {
-    let (kind, value) = (RuleType::Path.into(), path.to_owned());
+    let kind = RuleType::Path.into();
+    let value = path.to_owned();
     let compare_type = v1::CompareType::StartsWith.into();
     let rule = v1::PolicyRule { r#type: kind, compare_type, value, ..Default::default() };
     let rules = Some(PolicyRules { rules: vec![rule] });
@@ -23,8 +24,8 @@ fn create(spec: PolicySpec) -> v1::CreatePolicyRequest {
 }
 
 /// A load balancer whose listener has a policy for a second pool.
-fn whole() -> LoadBalancerSpec {
-    let mut spec = web("web", 80, 1);
+fn balancer_with_policy() -> LoadBalancerSpec {
+    let mut spec = balancer_spec("web", 80, 1);
     spec.pools.push(PoolSpec { name: named("api"), ..PoolSpec::default() });
     spec.listeners[0].name = named("web-80");
     spec.listeners[0].policies.push(to_pool("api", "/api", "api"));
@@ -32,56 +33,69 @@ fn whole() -> LoadBalancerSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pool_stays_while_a_policy_chooses_it() {
+async fn pool_cannot_be_deleted_while_policy_uses_it() {
     let node = Node::start().await;
     let [_, (eve, _), (max, _)] = &*MEMBERS;
-    node.create(eve, whole()).await.unwrap();
-    node.create(eve, web("other", 81, 1)).await.unwrap();
-    let delete_pool = || by(eve, v1::DeletePoolRequest { pool: "api".to_owned(), ..Default::default() });
-    let (code, why) = refused(node.pools().delete_pool(delete_pool()).await);
-    assert!(code == Code::FailedPrecondition && why.starts_with("the pool is in use by listener "), "{why}");
+    node.create(eve, balancer_with_policy()).await.unwrap();
+    node.create(eve, balancer_spec("other", 81, 1)).await.unwrap();
+    let delete_pool =
+        || with_token(eve, v1::DeletePoolRequest { pool: "api".to_owned(), ..Default::default() });
+    let (code, message) = expect_error(node.pools().delete_pool(delete_pool()).await);
+    assert!(
+        code == Code::FailedPrecondition && message.starts_with("the pool is in use by listener "),
+        "{message}"
+    );
     let foreign = create(to_pool("foreign", "/", "other"));
-    let (code, why) = refused(node.policies().create_policy(by(eve, foreign)).await);
-    assert!(code == Code::InvalidArgument && why.starts_with("redirect_pool: \"other\""), "{why}");
-    let strange = create(to_pool("strange", "/", "web"));
-    assert_eq!(refused(node.policies().create_policy(by(max, strange)).await).0, Code::NotFound);
+    let (code, message) = expect_error(node.policies().create_policy(with_token(eve, foreign)).await);
+    assert!(code == Code::InvalidArgument && message.starts_with("redirect_pool: \"other\""), "{message}");
+    let cross_project = create(to_pool("strange", "/", "web"));
+    assert_eq!(
+        expect_error(node.policies().create_policy(with_token(max, cross_project)).await).0,
+        Code::NotFound
+    );
 
-    // The default pool is used by a policy as well, and stays when the listener gets another one.
+    // A policy also uses the default pool, so that pool is still in use after the listener gets another
+    // default.
     let second = create(to_pool("second", "/old", "web"));
-    let second = node.policies().create_policy(by(eve, second)).await.unwrap().into_inner();
-    assert_eq!((second.position, second.name.as_str()), (2, "second"));
+    let second = node.policies().create_policy(with_token(eve, second)).await.unwrap().into_inner();
+    assert_eq!(second.position, 2);
+    assert_eq!(second.name, "second");
     let spec = Some(ListenerSpec { default_pool: named("api"), ..ListenerSpec::default() });
     let update = v1::UpdateListenerRequest { listener: "web-80".to_owned(), spec, ..Default::default() };
-    node.listeners().update_listener(by(eve, update)).await.unwrap();
+    node.listeners().update_listener(with_token(eve, update)).await.unwrap();
     let delete = v1::DeletePoolRequest { pool: "web".to_owned(), ..Default::default() };
-    assert_eq!(refused(node.pools().delete_pool(by(eve, delete.clone())).await).0, Code::FailedPrecondition);
+    assert_eq!(
+        expect_error(node.pools().delete_pool(with_token(eve, delete.clone())).await).0,
+        Code::FailedPrecondition
+    );
     let policy = |policy: &str| v1::DeletePolicyRequest {
         listener: "web-80".to_owned(),
         policy: policy.to_owned(),
         ..Default::default()
     };
-    node.policies().delete_policy(by(eve, policy("second"))).await.unwrap();
-    node.pools().delete_pool(by(eve, delete)).await.unwrap();
-    let (code, why) = refused(node.policies().delete_policy(by(eve, policy("second"))).await);
-    assert!(code == Code::NotFound && why.starts_with("there is no policy \"second\""), "{why}");
+    node.policies().delete_policy(with_token(eve, policy("second"))).await.unwrap();
+    node.pools().delete_pool(with_token(eve, delete)).await.unwrap();
+    let (code, message) =
+        expect_error(node.policies().delete_policy(with_token(eve, policy("second"))).await);
+    assert!(code == Code::NotFound && message.starts_with("there is no policy \"second\""), "{message}");
 
     let delete = v1::DeleteLoadBalancerRequest {
         load_balancer: "web".to_owned(),
         cascade: true,
         ..Default::default()
     };
-    node.balancers().delete_load_balancer(by(eve, delete)).await.unwrap();
-    assert_eq!(node.held().await, [1, 1, 1, 1]);
+    node.balancers().delete_load_balancer(with_token(eve, delete)).await.unwrap();
+    assert_eq!(node.usage().await, [1, 1, 1, 1]);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_move_and_keep_what_is_not_told() {
+async fn policy_update_reorders_and_keeps_omitted_fields() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
-    node.create(eve, whole()).await.unwrap();
+    node.create(eve, balancer_with_policy()).await.unwrap();
     let first = create(PolicySpec { position: Some(1), ..to_pool("first", "/v2", "api") });
-    let first = node.policies().create_policy(by(eve, first)).await.unwrap().into_inner();
+    let first = node.policies().create_policy(with_token(eve, first)).await.unwrap().into_inner();
     let update = v1::UpdatePolicyRequest {
         listener: "web-80".to_owned(),
         policy: first.id.clone(),
@@ -89,7 +103,7 @@ async fn policies_move_and_keep_what_is_not_told() {
         expected_version: first.version,
         ..Default::default()
     };
-    let updated = node.policies().update_policy(by(eve, update.clone())).await.unwrap().into_inner();
+    let updated = node.policies().update_policy(with_token(eve, update.clone())).await.unwrap().into_inner();
     let expected = v1::Policy {
         position: 2,
         admin_state_up: false,
@@ -98,49 +112,44 @@ async fn policies_move_and_keep_what_is_not_told() {
         ..first
     };
     assert_eq!(updated, expected);
-    assert_eq!(refused(node.policies().update_policy(by(eve, update)).await).0, Code::Aborted);
+    assert_eq!(expect_error(node.policies().update_policy(with_token(eve, update)).await).0, Code::Aborted);
     let list = v1::ListPoliciesRequest { listener: "web-80".to_owned(), ..Default::default() };
-    let listed = node.policies().list_policies(by(eve, list)).await.unwrap().into_inner().policies;
-    assert_eq!(listed.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>(), ["api", "first"]);
-    assert_eq!(listed[1], updated);
+    let policies = node.policies().list_policies(with_token(eve, list)).await.unwrap().into_inner().policies;
+    assert_eq!(policies.iter().map(|policy| policy.name.as_str()).collect::<Vec<_>>(), ["api", "first"]);
+    assert_eq!(policies[1], updated);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listeners_and_pools_show_how_clients_are_treated() {
+async fn client_settings_of_listeners_and_pools_round_trip() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
     let persistence =
         SessionPersistence { r#type: SessionPersistenceType::HttpCookie.into(), cookie_name: String::new() };
-    let mut spec = web("web", 80, 1);
+    let mut spec = balancer_spec("web", 80, 1);
     spec.pools[0].session_persistence = Some(persistence.clone());
     spec.listeners[0].allowed_cidrs = Some(v1::Cidrs { cidrs: vec!["10.0.0.0/8".to_owned()] });
     spec.listeners[0].client_request_limit = Some(5);
     node.create(eve, spec).await.unwrap();
     let get = v1::GetPoolRequest { pool: "web".to_owned(), ..Default::default() };
-    let pool = node.pools().get_pool(by(eve, get)).await.unwrap().into_inner();
+    let pool = node.pools().get_pool(with_token(eve, get)).await.unwrap().into_inner();
     assert_eq!(pool.session_persistence, Some(persistence));
     let list = v1::ListListenersRequest::default();
-    let listed = node.listeners().list_listeners(by(eve, list)).await.unwrap().into_inner().listeners;
-    assert_eq!(
-        (&listed[0].allowed_cidrs[..], listed[0].client_request_limit),
-        (&["10.0.0.0/8".to_owned()][..], 5)
-    );
-    assert_eq!(listed[0].insert_headers.as_ref().unwrap().x_forwarded_for, Some(true));
+    let listeners =
+        node.listeners().list_listeners(with_token(eve, list)).await.unwrap().into_inner().listeners;
+    assert_eq!(listeners[0].allowed_cidrs, ["10.0.0.0/8"]);
+    assert_eq!(listeners[0].client_request_limit, 5);
+    assert_eq!(listeners[0].insert_headers.as_ref().unwrap().x_forwarded_for, Some(true));
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_keeps_its_times_when_another_is_added() {
+async fn rule_keeps_timestamps_when_another_is_added() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
-    node.create(eve, whole()).await.unwrap();
-    let created = node
-        .policies()
-        .create_policy(by(eve, create(to_pool("old", "/old", "web"))))
-        .await
-        .unwrap()
-        .into_inner();
+    node.create(eve, balancer_with_policy()).await.unwrap();
+    let request = with_token(eve, create(to_pool("old", "/old", "web")));
+    let created = node.policies().create_policy(request).await.unwrap().into_inner();
     let first = created.rules[0].clone();
     let rules = Some(PolicyRules {
         rules: vec![first.clone(), v1::PolicyRule { id: String::new(), ..first.clone() }],
@@ -152,7 +161,8 @@ async fn rule_keeps_its_times_when_another_is_added() {
         spec,
         ..Default::default()
     };
-    let updated = node.policies().update_policy(by(eve, update)).await.unwrap().into_inner();
-    assert_eq!((&updated.rules[0], updated.rules[1].created_unix_ms), (&first, updated.updated_unix_ms));
+    let updated = node.policies().update_policy(with_token(eve, update)).await.unwrap().into_inner();
+    assert_eq!(updated.rules[0], first);
+    assert_eq!(updated.rules[1].created_unix_ms, updated.updated_unix_ms);
     node.stop().await;
 }

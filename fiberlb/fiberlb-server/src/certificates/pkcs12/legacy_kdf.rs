@@ -2,20 +2,20 @@
 
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA1_OUTPUT_LEN, digest};
 
-/// How much SHA-1 takes at once.
+/// The block size of SHA-1.
 const BLOCK_BYTES: usize = 64;
 
-/// What the bytes are for (appendix B.3).
+/// The kind of material to derive: the ID byte of appendix B.3.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Purpose {
     Key = 1,
-    Start = 2,
+    Iv = 2,
 }
 
-/// Fills `derived`. The passphrase is in UTF-16 and ends with a zero, if there is one at all.
+/// Fills `derived` with key material. `passphrase` is NUL-terminated UTF-16, or empty.
 pub(super) fn derive(purpose: Purpose, passphrase: &[u8], salt: &[u8], rounds: u32, derived: &mut [u8]) {
     let purpose = [purpose as u8; BLOCK_BYTES];
-    let mut input = [repeated(salt), repeated(passphrase)].concat();
+    let mut input = [repeat_to_block_size(salt), repeat_to_block_size(passphrase)].concat();
     for part in derived.chunks_mut(SHA1_OUTPUT_LEN) {
         let mut hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[&purpose[..], &input].concat());
         for _ in 1..rounds {
@@ -26,12 +26,12 @@ pub(super) fn derive(purpose: Purpose, passphrase: &[u8], salt: &[u8], rounds: u
     }
 }
 
-/// A text again and again, until it fills its last block.
-fn repeated(text: &[u8]) -> Vec<u8> {
-    text.iter().copied().cycle().take(text.len().next_multiple_of(BLOCK_BYTES)).collect()
+/// Repeats `bytes` up to the next multiple of the block size.
+fn repeat_to_block_size(bytes: &[u8]) -> Vec<u8> {
+    bytes.iter().copied().cycle().take(bytes.len().next_multiple_of(BLOCK_BYTES)).collect()
 }
 
-/// Adds 1 and the hash, which is repeated as well, to the number that a block is.
+/// Treats `block` as a big-endian integer, and adds 1 and `hash` repeated to the block's length.
 fn add(block: &mut [u8], hash: &[u8]) {
     let mut carry = 1_u8;
     for (index, byte) in block.iter_mut().enumerate().rev() {

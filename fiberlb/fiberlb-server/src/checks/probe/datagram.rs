@@ -4,16 +4,16 @@ use std::{io, net::SocketAddr, num::NonZeroU32, time::Duration};
 
 use tokio::time::timeout;
 
-/// Sends a byte, as Octavia does, and waits for so long whether it is refused.
-pub(super) async fn knock(
+/// Sends one byte, as Octavia does, and waits up to `wait` for an ICMP error.
+pub(super) async fn probe(
     address: SocketAddr,
     interface: Option<NonZeroU32>,
-    patience: Duration,
+    wait: Duration,
 ) -> io::Result<()> {
     let socket = crate::dial::udp(address, interface)?;
     socket.send(b"X").await?;
-    match timeout(patience, socket.recv(&mut [0])).await {
-        Ok(answered) => answered.map(|_bytes| ()),
+    match timeout(wait, socket.recv(&mut [0])).await {
+        Ok(result) => result.map(|_bytes| ()),
         Err(_elapsed) => Ok(()),
     }
 }

@@ -11,61 +11,61 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use super::tcp_probe::knock;
+use super::tcp_probe::probe;
 
 const PATH: &str = "/grpc.health.v1.Health/Check";
-/// A message without anything in it, which is the question for the server as a whole.
-const QUESTION: &[u8] = &[0; 5];
+/// An empty gRPC message, which requests the health of the whole server.
+const EMPTY_MESSAGE: &[u8] = &[0; 5];
 
-/// Asks for the server as a whole.
-pub(super) async fn ask(address: SocketAddr) -> io::Result<Result<(), String>> {
-    // What keeps a connection from being made is told more clearly without HTTP/2.
-    knock(address, None).await?;
+/// Checks the health of the whole server.
+pub(super) async fn check(address: SocketAddr) -> io::Result<Result<(), String>> {
+    // Try plain TCP first, because its connection errors are clearer than those from HTTP/2.
+    probe(address, None).await?;
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(io::Error::other)?;
     let channel = endpoint.connect().await.map_err(io::Error::other)?;
-    let answered = HealthClient::new(channel).check(HealthCheckRequest::default()).await;
-    Ok(match answered.map(|answer| answer.into_inner().status()) {
+    let result = HealthClient::new(channel).check(HealthCheckRequest::default()).await;
+    Ok(match result.map(|response| response.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
         Ok(status) => Err(format!("health status {}", status.as_str_name())),
         Err(status) => Err(format!("gRPC status {:?}: {}", status.code(), status.message())),
     })
 }
 
-/// The same over a connection that the library would not make: with the pool's TLS, or into a subnet.
-pub(super) async fn ask_over(
+/// Like [`check`], over a connection that tonic cannot open: one with the pool's TLS, or into a subnet.
+pub(super) async fn check_over(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     scheme: &str,
     address: SocketAddr,
 ) -> io::Result<Result<(), String>> {
-    let (requests, connection) = handshake(stream).await.map_err(io::Error::other)?;
-    let mut asked = pin!(asked(requests, scheme, address));
+    let (sender, connection) = handshake(stream).await.map_err(io::Error::other)?;
+    let mut call = pin!(call_health_rpc(sender, scheme, address));
     tokio::select! {
-        answered = &mut asked => answered,
-        // The answer may have come with the end.
-        _ = connection => asked.await,
+        result = &mut call => result,
+        // The response may have arrived just as the connection closed.
+        _ = connection => call.await,
     }
 }
 
-async fn asked(
-    requests: SendRequest<Bytes>,
+async fn call_health_rpc(
+    sender: SendRequest<Bytes>,
     scheme: &str,
     address: SocketAddr,
 ) -> io::Result<Result<(), String>> {
     let request = Request::post(format!("{scheme}://{address}{PATH}"));
     let request = request.header("content-type", "application/grpc").header("te", "trailers");
     let request = request.body(()).map_err(io::Error::other)?;
-    let mut requests = requests.ready().await.map_err(io::Error::other)?;
-    let (answer, mut question) = requests.send_request(request, false).map_err(io::Error::other)?;
-    question.send_data(Bytes::from_static(QUESTION), true).map_err(io::Error::other)?;
-    let (head, mut body) = answer.await.map_err(io::Error::other)?.into_parts();
+    let mut sender = sender.ready().await.map_err(io::Error::other)?;
+    let (response, mut request_body) = sender.send_request(request, false).map_err(io::Error::other)?;
+    request_body.send_data(Bytes::from_static(EMPTY_MESSAGE), true).map_err(io::Error::other)?;
+    let (head, mut body) = response.await.map_err(io::Error::other)?.into_parts();
     let mut data = Vec::new();
-    // No answer is longer than a window.
-    while let Some(part) = body.data().await {
-        data.extend_from_slice(&part.map_err(io::Error::other)?);
+    // A health response fits in the initial flow control window.
+    while let Some(chunk) = body.data().await {
+        data.extend_from_slice(&chunk.map_err(io::Error::other)?);
     }
     let trailers = body.trailers().await.map_err(io::Error::other)?;
     let code = trailers.as_ref().unwrap_or(&head.headers).get("grpc-status");
-    Ok(match (head.status, code.map(|code| code.as_bytes()), data.get(QUESTION.len()..)) {
+    Ok(match (head.status, code.map(|code| code.as_bytes()), data.get(EMPTY_MESSAGE.len()..)) {
         (StatusCode::OK, Some(b"0"), Some([8, 1])) => Ok(()),
         (StatusCode::OK, Some(b"0"), Some([8, status])) => {
             let status = ServingStatus::try_from(i32::from(*status)).unwrap_or_default();

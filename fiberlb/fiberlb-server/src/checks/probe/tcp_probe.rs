@@ -1,4 +1,4 @@
-//! The TCP connect probe. It is the default check, which a machine may make thousands of times in a second.
+//! The TCP connect probe. It is the default check, so a node may run it thousands of times per second.
 
 use std::{cell::RefCell, io, net::SocketAddr, num::NonZeroU32, time::Duration};
 
@@ -6,23 +6,25 @@ use nix::libc::EINPROGRESS;
 use socket2::{SockAddr, SockAddrStorage, Socket, Type};
 use tokio::{net::TcpStream, task::yield_now};
 
-/// Of each family: more than the checks that 10,000 members have together.
+/// The limit on cached sockets per address family. It exceeds the concurrent checks of 10,000 members.
 const SPARE_MAX: usize = 256;
 
 thread_local! {
-    /// Sockets without a connection, of IPv4 and of IPv6. To make one and to close it costs a third of a check.
+    /// Disconnected IPv4 and IPv6 sockets for reuse. Creating and closing a socket is a third of the cost of
+    /// a check.
     static SPARE: RefCell<[Vec<Socket>; 2]> = RefCell::default();
 }
 
-/// Connects, and ends the connection before the server has to know of it: its kernel has taken it, which was the question.
-pub(super) async fn knock(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<()> {
-    // A socket stays bound to its interface, so it is not kept.
+/// Connects, then resets the connection before the server application has to accept it. The kernel's response
+/// is enough to pass the check.
+pub(super) async fn probe(address: SocketAddr, interface: Option<NonZeroU32>) -> io::Result<()> {
+    // A socket stays bound to its interface, so it cannot be reused.
     if interface.is_some() {
         return connect(open(address, interface)?, address).await.map(drop);
     }
     let family = usize::from(address.is_ipv6());
-    let socket =
-        SPARE.with_borrow_mut(|spare| spare[family].pop()).map_or_else(|| open(address, None), Ok)?;
+    let cached = SPARE.with_borrow_mut(|spare| spare[family].pop());
+    let socket = cached.map_or_else(|| open(address, None), Ok)?;
     socket.set_tcp_quickack(false)?;
     let socket = connect(socket, address).await?;
     SPARE.with_borrow_mut(|spare| {
@@ -45,7 +47,8 @@ async fn connect(socket: Socket, address: SocketAddr) -> io::Result<Socket> {
         Err(error) if error.raw_os_error() == Some(EINPROGRESS) => {}
         outcome => return outcome.map(|()| socket),
     }
-    // A member nearby answers while the other checks that are due begin. Then epoll need not know the socket.
+    // A nearby member responds while the other due checks start, which saves registering the socket with
+    // epoll.
     yield_now().await;
     if socket.peer_addr().is_ok() {
         return Ok(socket);
@@ -60,10 +63,10 @@ async fn connect(socket: Socket, address: SocketAddr) -> io::Result<Socket> {
 
 /// Resets the connection and keeps the socket: see `AF_UNSPEC` in connect(2).
 fn disconnect(socket: &Socket) -> io::Result<()> {
-    let nowhere = SockAddrStorage::zeroed();
-    let bytes = nowhere.size_of();
-    // SAFETY: all of it is initialized, and its family is `AF_UNSPEC`, which has no fields.
-    socket.connect(&unsafe { SockAddr::new(nowhere, bytes) })
+    let unspecified = SockAddrStorage::zeroed();
+    let bytes = unspecified.size_of();
+    // SAFETY: the storage is fully initialized, and its family is `AF_UNSPEC`, which has no fields.
+    socket.connect(&unsafe { SockAddr::new(unspecified, bytes) })
 }
 
 #[cfg(test)]
@@ -82,27 +85,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn socket_that_is_used_again_tells_of_the_new_member_alone() {
-        let [(_first, first), (second, closing)] =
-            [1, 2].map(|host| listener(Ipv4Addr::new(127, 0, 0, host)));
-        for address in [first, closing, first] {
-            knock(address, None).await.unwrap();
+    async fn reused_socket_reports_only_the_current_member() {
+        let (_first, first_address) = listener(Ipv4Addr::new(127, 0, 0, 1));
+        let (second, second_address) = listener(Ipv4Addr::new(127, 0, 0, 2));
+        for address in [first_address, second_address, first_address] {
+            probe(address, None).await.unwrap();
             assert_eq!(SPARE.with_borrow(|spare| spare[0].len()), 1);
         }
         drop(second);
-        assert_eq!(knock(closing, None).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
-        knock(first, None).await.unwrap();
+        assert_eq!(probe(second_address, None).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        probe(first_address, None).await.unwrap();
     }
 
     #[tokio::test]
-    async fn member_that_answers_late_is_waited_for() {
-        // With its queue full, the kernel drops the first SYN, and answers when it comes again.
-        let (slow, slow_at) = listener(Ipv4Addr::LOCALHOST);
+    async fn probe_waits_for_slow_member() {
+        // With the accept queue full, the kernel drops the first SYN and responds to the retransmission.
+        let (slow, slow_address) = listener(Ipv4Addr::LOCALHOST);
         socket2::SockRef::from(&slow).listen(0).unwrap();
-        let _queued = TcpStream::connect(slow_at).await.unwrap();
-        let mut knocking = knock(slow_at, None).boxed_local();
-        assert!(timeout(Duration::from_millis(50), &mut knocking).await.is_err());
+        let _queued = TcpStream::connect(slow_address).await.unwrap();
+        let mut pending_probe = probe(slow_address, None).boxed_local();
+        assert!(timeout(Duration::from_millis(50), &mut pending_probe).await.is_err());
         drop(slow.accept().unwrap());
-        knocking.await.unwrap();
+        pending_probe.await.unwrap();
     }
 }

@@ -1,5 +1,5 @@
-//! Connections to members over TLS. Where the pool speaks TLS, members prove who they are as they do to clients. Otherwise every certificate
-//! will do: nothing is told that anybody else may not know.
+//! TLS connections for health checks. In a TLS-enabled pool, members are verified as they are for client
+//! traffic. Otherwise any certificate is accepted, because a check sends nothing confidential.
 
 use std::{
     io,
@@ -16,19 +16,19 @@ use rustls::{
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use crate::tls::{Anybody, MemberTls, explain};
+use crate::tls::{MemberTls, NoVerifier, describe_tls_error};
 
 static CONFIG: LazyLock<Result<Arc<ClientConfig>, rustls::Error>> = LazyLock::new(|| {
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody))
+        .with_custom_certificate_verifier(Arc::new(NoVerifier))
         .with_no_client_auth();
     Ok(Arc::new(config))
 });
 
-/// Speaks TLS over a connection, for this host if one is named.
-pub(super) async fn open(
+/// Performs a handshake without verifying the certificate. `host`, if given, is sent as SNI.
+pub(super) async fn connect_unverified(
     stream: TcpStream,
     address: SocketAddr,
     host: Option<&str>,
@@ -39,12 +39,13 @@ pub(super) async fn open(
     TlsConnector::from(Arc::clone(config)).connect(name, stream).await
 }
 
-/// Speaks TLS as clients' requests have it. What is asked then may need another version of HTTP.
-pub(super) async fn meet(
+/// Performs a handshake with the pool's TLS settings. `is_http2` overrides the HTTP version, because a check
+/// may need a different one than client traffic.
+pub(super) async fn connect_with_pool_settings(
     stream: TcpStream,
     tls: &MemberTls,
     is_http2: Option<bool>,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let (config, name) = tls.terms(is_http2)?;
-    TlsConnector::from(config).connect(name, stream).await.map_err(explain)
+    let (config, name) = tls.health_check_config(is_http2)?;
+    TlsConnector::from(config).connect(name, stream).await.map_err(describe_tls_error)
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     certificates::examples,
-    editor::{Author, CreateBalancer, CreatePool, DeleteBalancer, Seat, SetBudgets, UpdateMember},
+    editor::{Author, CreateBalancer, CreatePool, DeleteBalancer, MemberSlot, SetBudgets, UpdateMember},
     metadata::{
         NAMESPACE, ServiceStore,
         addresses::{AddressPool, Announcement},
@@ -24,7 +24,7 @@ async fn editor() -> (Editor, TempDir) {
     let dir = TempDir::new().unwrap();
     let store = EmbeddedStore::open(dir.path(), NAMESPACE, Duration::from_secs(20)).await.unwrap();
     let editor = Editor::new(ServiceStore::over(Arc::new(store)), Vec::new());
-    (editor.sealing_in(Arc::new(examples::vault())).ordering(), dir)
+    (editor.with_vault(Arc::new(examples::vault())).with_acme(), dir)
 }
 
 fn author(is_operator: bool) -> Author {
@@ -50,7 +50,7 @@ fn order(name: &str) -> LoadBalancerSpec {
 }
 
 fn upload(port: u32, name: &str) -> LoadBalancerSpec {
-    let (certificate, key) = examples::web(&[name]);
+    let (certificate, key) = examples::self_signed(&[name]);
     let mut spec = site(port, &[]);
     spec.certificates.push(CertificateSpec {
         name: Some(name.to_owned()),
@@ -169,7 +169,7 @@ async fn editor_cannot_redirect_checks_of_an_operators_member() {
     let ((pool, _), _) =
         editor.edit("a", &author(true), &CreatePool { balancer, spec: &spec }).await.unwrap();
     let update = UpdateMember {
-        seat: Seat { pool, address: "127.0.0.1:8080".parse().unwrap() },
+        slot: MemberSlot { pool, address: "127.0.0.1:8080".parse().unwrap() },
         spec: &MemberSpec { monitor_port: Some(22), ..MemberSpec::default() },
         expected: Version::ABSENT,
     };

@@ -1,4 +1,4 @@
-//! Two processes that would order the same certificate, and people who change their minds meanwhile.
+//! Tests of two processes that compete for one ACME order while users change the certificate.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,19 +8,19 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    certificates::{Facts, examples},
+    certificates::{CertificateInfo, examples},
     editor::{CreateCertificate, Stored, UpdateCertificate},
     metadata::{NAMESPACE, ServiceStore},
 };
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Two processes of a cloud, where one certificate is ordered for `a.example`.
-struct Site {
-    one: Editor,
-    other: Editor,
+/// Two editors on one store, with an ACME certificate requested for `a.example`.
+struct Fixture {
+    first: Editor,
+    second: Editor,
     certificate: Uuid,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 fn ada() -> Author {
@@ -32,29 +32,31 @@ fn spec(hosts: &[&str]) -> CertificateSpec {
     CertificateSpec { acme: Some(AcmeSpec { dns_names }), ..CertificateSpec::default() }
 }
 
-impl Site {
+impl Fixture {
     async fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
         let vault = Arc::new(examples::vault());
-        let editor = || Editor::new(store.clone(), Vec::new()).sealing_in(Arc::clone(&vault));
-        let refused = editor().edit("shop", &ada(), &CreateCertificate { spec: &spec(&["a.example"]) }).await;
-        assert!(refused.unwrap_err().to_string().contains("[acme]"));
-        let (one, other) = (editor().ordering(), editor().ordering());
+        let editor = || Editor::new(store.clone(), Vec::new()).with_vault(Arc::clone(&vault));
+        let result = editor().edit("shop", &ada(), &CreateCertificate { spec: &spec(&["a.example"]) }).await;
+        assert!(result.unwrap_err().to_string().contains("[acme]"));
+        let first = editor().with_acme();
+        let second = editor().with_acme();
         let create = CreateCertificate { spec: &spec(&["A.example."]) };
-        let ((certificate, _), _) = one.edit("shop", &ada(), &create).await.unwrap();
-        Self { one, other, certificate, _folder: folder }
+        let ((certificate, _), _) = first.edit("shop", &ada(), &create).await.unwrap();
+        Self { first, second, certificate, _dir: dir }
     }
 
     async fn stored(&self) -> Stored<CertificateRecord> {
-        self.one.object(Kind::Certificate, "shop", self.certificate).await.unwrap()
+        self.first.object(Kind::Certificate, "shop", self.certificate).await.unwrap()
     }
 
-    async fn claim(&self, editor: &Editor, is_answered: bool) -> Option<Uuid> {
+    async fn claim(&self, editor: &Editor, can_serve_challenge: bool) -> Option<Uuid> {
         let claim = Uuid::now_v7();
-        let change = ClaimOrder { certificate: self.certificate, claim, looked_at_unix_ms: 0, is_answered };
-        let (claimed, _) = editor.order("shop", &change).await.unwrap();
+        let change =
+            ClaimOrder { certificate: self.certificate, claim, observed_due_unix_ms: 0, can_serve_challenge };
+        let (claimed, _) = editor.edit_order("shop", &change).await.unwrap();
         claimed.map(|_record| claim)
     }
 
@@ -63,54 +65,60 @@ impl Site {
         editor.edit("shop", &ada(), &update).await.unwrap();
     }
 
-    async fn note(&self, claim: Uuid, step: Step) -> bool {
-        let change = NoteOrder { certificate: self.certificate, claim, step };
-        self.one.order("shop", &change).await.unwrap().0
+    async fn record_step(&self, claim: Uuid, step: OrderStep) -> bool {
+        let change = RecordOrderStep { certificate: self.certificate, claim, step };
+        self.first.edit_order("shop", &change).await.unwrap().0
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn order_is_in_one_hand_until_people_want_something_else() {
-    let site = Site::new().await;
-    let placeholder = site.stored().await.record;
-    assert_eq!(Facts::read(&placeholder.chain).dns_names, ["a.example"]);
-    let claim = site.claim(&site.one, true).await.unwrap();
-    assert_eq!(site.claim(&site.other, true).await, None);
-    assert!(site.note(claim, Step::Asked(OrderRecord::default())).await);
+async fn claim_is_exclusive_and_revoked_by_update() {
+    let fixture = Fixture::new().await;
+    let placeholder = fixture.stored().await.record;
+    assert_eq!(CertificateInfo::from_pem(&placeholder.chain).dns_names, ["a.example"]);
+    let claim = fixture.claim(&fixture.first, true).await.unwrap();
+    assert_eq!(fixture.claim(&fixture.second, true).await, None);
+    assert!(fixture.record_step(claim, OrderStep::Placed(OrderRecord::default())).await);
 
-    site.update(&site.other, &spec(&["b.example"])).await;
-    assert!(!site.note(claim, Step::Left).await, "nobody wants it any more");
-    assert_eq!(Facts::read(&site.stored().await.record.chain).dns_names, ["b.example"]);
-    let claim = site.claim(&site.other, true).await.unwrap();
-    let (chain, sealed_key) = (placeholder.chain.clone(), placeholder.sealed_key);
-    assert!(site.note(claim, Step::Issued { chain, sealed_key, renewal_unix_ms: u64::MAX }).await);
-    let issued = site.stored().await.record;
-    let acme = issued.acme.unwrap();
-    assert_eq!((acme.is_placeholder, acme.due_unix_ms, acme.claim), (false, u64::MAX, None));
-    assert_eq!((issued.chain, issued.stamp.updated_by.as_str()), (placeholder.chain, "acme"));
-
-    site.update(&site.one, &spec(&["c.example"])).await;
-    let asked = site.stored().await.record;
-    assert_eq!(
-        Facts::read(&asked.chain).dns_names,
-        ["a.example"],
-        "the old one stays until the new one is there"
+    fixture.update(&fixture.second, &spec(&["b.example"])).await;
+    assert!(!fixture.record_step(claim, OrderStep::Released).await, "the update revoked the claim");
+    assert_eq!(CertificateInfo::from_pem(&fixture.stored().await.record.chain).dns_names, ["b.example"]);
+    let claim = fixture.claim(&fixture.second, true).await.unwrap();
+    let chain = placeholder.chain.clone();
+    let sealed_key = placeholder.sealed_key;
+    assert!(
+        fixture.record_step(claim, OrderStep::Issued { chain, sealed_key, renewal_unix_ms: u64::MAX }).await
     );
-    let (certificate, key) = examples::web(&["d.example"]);
+    let issued = fixture.stored().await.record;
+    let acme = issued.acme.unwrap();
+    assert!(!acme.is_placeholder);
+    assert_eq!(acme.due_unix_ms, u64::MAX);
+    assert_eq!(acme.claim, None);
+    assert_eq!(issued.chain, placeholder.chain);
+    assert_eq!(issued.stamp.updated_by, "acme");
+
+    fixture.update(&fixture.first, &spec(&["c.example"])).await;
+    let pending = fixture.stored().await.record;
+    assert_eq!(
+        CertificateInfo::from_pem(&pending.chain).dns_names,
+        ["a.example"],
+        "the old certificate is kept until the new one is issued"
+    );
+    let (certificate, key) = examples::self_signed(&["d.example"]);
     let certificate = Some([certificate, key].concat().into_bytes());
-    let brought = CertificateSpec { certificate, ..CertificateSpec::default() };
-    site.update(&site.one, &brought).await;
-    assert_eq!(site.stored().await.record.acme, None);
+    let upload = CertificateSpec { certificate, ..CertificateSpec::default() };
+    fixture.update(&fixture.first, &upload).await;
+    assert_eq!(fixture.stored().await.record.acme, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn that_nobody_can_answer_is_noted_once() {
-    let site = Site::new().await;
-    assert_eq!(site.claim(&site.one, false).await, None);
-    let noted = site.stored().await;
-    assert_eq!(noted.record.acme.as_ref().unwrap().failure, NOBODY_ANSWERS);
-    assert_eq!(site.claim(&site.other, false).await, None);
-    assert_eq!(site.stored().await.version, noted.version);
-    assert!(site.claim(&site.other, true).await.is_some());
-    assert_eq!(site.stored().await.record.acme.unwrap().failure, "");
+async fn missing_challenge_listener_is_recorded_once() {
+    let fixture = Fixture::new().await;
+    assert_eq!(fixture.claim(&fixture.first, false).await, None);
+    let stored = fixture.stored().await;
+    assert_eq!(stored.record.acme.as_ref().unwrap().failure, NO_LISTENER_MESSAGE);
+    assert_eq!(fixture.claim(&fixture.second, false).await, None);
+    assert_eq!(fixture.stored().await.version, stored.version);
+    assert!(fixture.claim(&fixture.second, true).await.is_some());
+    assert_eq!(fixture.stored().await.record.acme.unwrap().failure, "");
 }

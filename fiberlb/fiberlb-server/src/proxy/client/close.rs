@@ -1,56 +1,58 @@
-//! Closes client connections, with an error response if no member answers.
+//! Closes client connections, with an error response if no member responds.
 
 use std::{future::poll_fn, io, rc::Rc};
 
 use tokio::time::timeout;
 
-use super::{Client, LINGER_TIME, Next, Trial};
+use super::{Client, LINGER_TIME, Next, PendingRequest};
 use crate::proxy::{Failure, frontend::Route};
 
 impl Client {
-    /// Answers in place of a member. Without a `trial` there is no request that could be understood.
-    pub(super) fn give_up(&mut self, trial: Option<&Trial>, failure: &Failure) -> Next {
-        let route = trial.map_or_else(|| self.inside.door().route(), |trial| Rc::clone(&trial.route));
-        route.counters.failed(failure);
+    /// Records a failure and sends its error response. `pending` is `None` if the request could not be
+    /// parsed.
+    pub(super) fn fail_request(&mut self, pending: Option<&PendingRequest>, failure: &Failure) -> Next {
+        let route =
+            pending.map_or_else(|| self.guard.frontend().route(), |pending| Rc::clone(&pending.route));
+        route.counters.record_failure(failure);
         self.log.begin(&route, self.address, None);
-        self.log.failure(failure);
+        self.log.set_failure(failure);
         tracing::debug!(listener = %route.listener.id, %failure, "a request failed");
-        if matches!(failure, Failure::NoRoom(_)) {
-            self.worker.make_room();
+        if matches!(failure, Failure::ResourceExhausted(_)) {
+            self.worker.release_idle_resources();
         }
         let Some(reply) = failure.reply() else { return Next::Close };
-        route.counters.answered(reply.status());
-        self.log.status(reply.status());
-        let is_head = trial.is_some_and(|trial| trial.is_head);
-        let answer = if is_head { reply.head() } else { reply.bytes() };
-        match self.line.reply(reply.status(), reply.text(), answer) {
+        route.counters.record_response(reply.status());
+        self.log.set_status(reply.status());
+        let is_head = pending.is_some_and(|pending| pending.is_head);
+        let response = if is_head { reply.head() } else { reply.bytes() };
+        match self.transport.reply(reply.status(), reply.text(), response) {
             Ok(()) => Next::Linger,
-            Err(_gone) => Next::Close,
+            Err(_disconnected) => Next::Close,
         }
     }
 
-    /// Ends an answer that has passed in part, so that nobody takes it for whole.
-    pub(super) fn cut_off(&self, route: &Route, failure: &Failure) -> Next {
-        route.counters.failed(failure);
+    /// Aborts a partly forwarded response, so that the client does not mistake it for a complete one.
+    pub(super) fn abort_response(&self, route: &Route, failure: &Failure) -> Next {
+        route.counters.record_failure(failure);
         tracing::debug!(listener = %route.listener.id, %failure, "an answer was cut off");
-        self.log.failure(failure);
-        self.line.break_off();
+        self.log.set_failure(failure);
+        self.transport.abort();
         Next::Close
     }
 
-    /// Ends the connection after the client has got all that was written. If it ended while something is still coming, the client would
-    /// get an error instead.
+    /// Shuts down the write side and drains the client's data. Closing with unread data would send a reset,
+    /// which could discard the response.
     pub(super) async fn linger(&mut self) {
-        let line = &mut self.line;
-        let ended = async {
-            poll_fn(|cx| line.poll_end(cx)).await?;
-            while poll_fn(|cx| line.poll_fill(cx)).await? > 0 {
-                line.input.clear();
+        let transport = &mut self.transport;
+        let drain = async {
+            poll_fn(|cx| transport.poll_shutdown(cx)).await?;
+            while poll_fn(|cx| transport.poll_fill(cx)).await? > 0 {
+                transport.input.clear();
             }
             io::Result::Ok(())
         };
-        // Who does not end by then is cut off.
-        drop(timeout(LINGER_TIME, ended).await);
-        self.inside.door().route().counters.passed(self.line.take_traffic());
+        // Close anyway if the client has not closed in time.
+        drop(timeout(LINGER_TIME, drain).await);
+        self.guard.frontend().route().counters.record_traffic(self.transport.take_traffic());
     }
 }

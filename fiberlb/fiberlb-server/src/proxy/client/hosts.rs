@@ -1,4 +1,4 @@
-//! Requests whose `Host` belongs to another listener than their connection.
+//! Handles requests whose `Host` belongs to a different listener than their connection.
 //!
 //! A plaintext connection moves to that listener, because proxies reuse connections across hosts. A TLS
 //! connection was authenticated for one listener, so the client gets 421 and opens a new one (RFC 9110
@@ -8,18 +8,18 @@ use std::rc::Rc;
 
 use super::{Client, Login};
 use crate::{
-    handling::Guest,
+    handling::ClientPermit,
     proxy::{Failure, Frontend},
 };
 
 impl Client {
     /// The frontend to which this connection can move for a host.
     pub(super) fn frontend_for(&self, host: &str) -> Option<Rc<Frontend>> {
-        let listener = self.inside.door().router.borrow().as_ref()?.select(host)?;
+        let listener = self.guard.frontend().router.borrow().as_ref()?.select(host)?;
         let frontend = self.worker.frontend(listener)?;
         let listener = &frontend.route().listener;
-        let is_plaintext = self.secured_for.is_none() && listener.tls.is_none() && !listener.is_tcp;
-        // An address from a PROXY header holds only where that proxy is trusted.
+        let is_plaintext = self.tls_audience.is_none() && listener.tls.is_none() && !listener.is_tcp;
+        // An address from a PROXY header is valid only for listeners that trust that proxy.
         let accepts_peer = match self.proxy {
             Some(proxy) => listener.is_proxy(proxy),
             None => !listener.is_proxy(self.address.ip()),
@@ -28,19 +28,23 @@ impl Client {
         (is_plaintext && accepts_peer && is_reachable && frontend.serves(host)).then_some(frontend)
     }
 
-    /// Moves the connection, with the checks and charges of a new one.
+    /// Moves the connection to `frontend`, applying the same access rules and limits as for a new connection.
     pub(super) fn move_to(&mut self, frontend: &Rc<Frontend>) -> Result<(), Failure> {
-        self.inside = frontend.enter();
+        self.guard = frontend.register_connection();
         self.login = Login::default();
-        self._places = None;
+        self._permits = None;
         let route = frontend.route();
         let listener = &route.listener;
-        let limits = &self.worker.house;
-        self.guest = listener.handling.enter(self.address.ip()).unwrap_or_else(Guest::refused);
-        self._places = Some([
-            route.room.try_enter(frontend.places()).ok_or(Failure::ConnectionLimit)?,
-            listener.tenant.room.try_enter(limits.share(listener)).ok_or(Failure::ProjectBudget)?,
-            limits.try_enter().ok_or(Failure::ConnectionLimit)?,
+        let limits = &self.worker.process_limit;
+        self.guest = listener.handling.admit(self.address.ip()).unwrap_or_else(ClientPermit::refused);
+        self._permits = Some([
+            route.connection_limit.try_acquire(frontend.connections_max()).ok_or(Failure::ConnectionLimit)?,
+            listener
+                .tenant
+                .connections
+                .try_acquire(limits.project_budget(listener))
+                .ok_or(Failure::ProjectBudget)?,
+            limits.try_acquire().ok_or(Failure::ConnectionLimit)?,
         ]);
         route.counters.connections.add(1);
         Ok(())

@@ -5,81 +5,90 @@ use std::{net::IpAddr, rc::Rc, sync::Arc};
 use fiberlb_http::{Request, Scheme, Version};
 use rand::seq::IndexedRandom as _;
 
-use super::{Client, Next, Trial};
+use super::{Client, Next, PendingRequest};
 use crate::{
-    handling::{LocalResponse, NOBODY, Way, forwarded},
+    handling::{ANONYMOUS, LocalResponse, PolicyDecision, forwarded_headers},
     metadata::handling::{RewriteRecord, WeightedPoolRecord},
     proxy::{frontend::Route, upload::Upload},
 };
 
-/// What a client gets in place of a member's answer.
+/// A response that the proxy generates instead of forwarding the request.
 pub(super) struct LocalReply {
-    notice: LocalResponse,
+    response: LocalResponse,
     upload: Upload,
     /// The client may send another request.
-    persists: bool,
+    keep_alive: bool,
 }
 
 impl LocalReply {
-    pub(super) fn new(notice: LocalResponse, upload: Upload, request: &Request<'_>) -> Self {
-        let persists = request.persists && request.version == Version::Http11;
-        Self { notice, upload, persists }
+    pub(super) fn new(response: LocalResponse, upload: Upload, request: &Request<'_>) -> Self {
+        let keep_alive = request.persists && request.version == Version::Http11;
+        Self { response, upload, keep_alive }
     }
 }
 
 impl Client {
-    /// Has members told from now on what the listener wants them to be told.
-    pub(super) fn heed_headers(&mut self) {
-        let (door, route) = (self.inside.door(), self.inside.door().route());
-        let (passed, tls) = (route.listener.handling.passed, route.listener.tls.as_ref());
-        let told = tls.map(|tls| tls.told()).unwrap_or_default();
-        if passed != self.passed || told != self.told {
-            let scheme = if self.secured_for.is_some() { Scheme::Https } else { Scheme::Http };
-            let (client, identity) = (self.address.ip(), self.identity.as_deref());
-            self.forwarded = forwarded(client, scheme, door.port, passed, identity, told);
-            (self.passed, self.told) = (passed, told.to_vec());
+    /// Rebuilds the forwarding headers if the listener's header settings have changed.
+    pub(super) fn refresh_forwarded_headers(&mut self) {
+        let frontend = self.guard.frontend();
+        let route = self.guard.frontend().route();
+        let passed_headers = route.listener.handling.passthrough;
+        let tls = route.listener.tls.as_ref();
+        let certificate_headers = tls.map(|tls| tls.certificate_headers()).unwrap_or_default();
+        if passed_headers != self.passed_headers || certificate_headers != self.certificate_headers {
+            let scheme = if self.tls_audience.is_some() { Scheme::Https } else { Scheme::Http };
+            let client = self.address.ip();
+            let identity = self.identity.as_deref();
+            self.forwarded = forwarded_headers(
+                client,
+                scheme,
+                frontend.port,
+                passed_headers,
+                identity,
+                certificate_headers,
+            );
+            self.passed_headers = passed_headers;
+            self.certificate_headers = certificate_headers.to_vec();
         }
     }
 
-    /// Where a request goes that has come by this route.
-    ///
-    /// # Errors
-    /// What the client gets instead.
-    pub(super) fn way(
+    /// Applies access rules and L7 policies. Returns the request's route and rewrite, or the response to send
+    /// instead.
+    pub(super) fn route_request(
         &self,
         request: &Request<'_>,
         client: IpAddr,
         route: &Rc<Route>,
     ) -> Result<(Rc<Route>, Option<Arc<RewriteRecord>>), LocalResponse> {
         let handling = &route.listener.handling;
-        if let Some(entry) = &handling.entry {
-            // The rules may have changed since it has connected.
+        if let Some(entry) = &handling.access {
+            // The rules may have changed since the client connected.
             if !entry.allows(client) {
                 return Err(LocalResponse::forbidden());
             }
-            if self.guest.is_surplus || !entry.takes_request(client) {
-                return Err(LocalResponse::too_many());
+            if self.guest.is_over_limit || !entry.admit_request(client) {
+                return Err(LocalResponse::too_many_requests());
             }
         }
-        let identity = self.identity.as_deref().unwrap_or(&NOBODY);
+        let identity = self.identity.as_deref().unwrap_or(&ANONYMOUS);
         let policies = handling.policies.as_ref();
         match policies
-            .and_then(|policies| policies.way(request.host, request.target, request.headers(), identity))
+            .and_then(|policies| policies.evaluate(request.host, request.target, request.headers(), identity))
         {
-            Some(Way::Notice(notice)) => Err(notice),
+            Some(PolicyDecision::Respond(response)) => Err(response),
             _ if handling.is_ambiguous(request.target) => Err(LocalResponse::ambiguous_path()),
             None => Ok((Rc::clone(route), handling.rewrite.clone())),
-            Some(Way::Pool(pool)) => {
-                Ok((Rc::clone(route.others.get(&pool).unwrap_or(route)), handling.rewrite.clone()))
+            Some(PolicyDecision::Pool(pool)) => {
+                Ok((Rc::clone(route.policy_routes.get(&pool).unwrap_or(route)), handling.rewrite.clone()))
             }
-            Some(Way::Split(pools, rewrite)) => {
-                Ok((Rc::clone(self.split(request, route, pools).unwrap_or(route)), rewrite))
+            Some(PolicyDecision::Split(pools, rewrite)) => {
+                Ok((Rc::clone(self.select_weighted_pool(request, route, pools).unwrap_or(route)), rewrite))
             }
         }
     }
 
     /// The pool in which the client has a session, or else a random one by weight.
-    fn split<'r>(
+    fn select_weighted_pool<'r>(
         &self,
         request: &Request<'_>,
         route: &'r Route,
@@ -93,31 +102,34 @@ impl Client {
                 .pool
                 .as_ref()
                 .zip(member)
-                .is_some_and(|(pool, member)| pool.members.known(member, &[]).is_some())
+                .is_some_and(|(pool, member)| pool.members.sticky_member(member, &[]).is_some())
         };
-        let sticky = pools.iter().filter_map(|share| route.others.get(&share.pool)).find(has_session);
+        let sticky = pools.iter().filter_map(|share| route.policy_routes.get(&share.pool)).find(has_session);
         sticky.or_else(|| {
-            route.others.get(&pools.choose_weighted(&mut rand::rng(), |share| share.weight).ok()?.pool)
+            let share = pools.choose_weighted(&mut rand::rng(), |share| share.weight).ok()?;
+            route.policy_routes.get(&share.pool)
         })
     }
 
-    /// Answers in place of a member. The connection goes on if all of the request has arrived.
-    pub(super) fn tell(&mut self, trial: &Trial, told: LocalReply) -> Next {
-        let LocalReply { notice, upload, persists } = told;
-        let counters = &trial.route.counters;
-        let keeps_client =
-            persists && upload.has_arrived() && !self.guest.is_surplus && !self.inside.door().is_closed();
-        counters.answered(notice.status);
-        self.log.status(notice.status);
-        let answer = notice.written(trial.is_head, keeps_client);
-        match self.line.reply(notice.status, notice.words(), answer.as_bytes()) {
-            Ok(()) if keeps_client && self.line.is_sent() => {
-                counters.passed(self.line.take_traffic());
-                upload.finish(&mut self.line.input);
+    /// Sends a local reply. The connection is kept alive only if the whole request has been received.
+    pub(super) fn send_local_reply(&mut self, pending: &PendingRequest, reply: LocalReply) -> Next {
+        let LocalReply { response, upload, keep_alive } = reply;
+        let counters = &pending.route.counters;
+        let keeps_client = keep_alive
+            && upload.is_received()
+            && !self.guest.is_over_limit
+            && !self.guard.frontend().is_closed();
+        counters.record_response(response.status);
+        self.log.set_status(response.status);
+        let encoded = response.to_http1(pending.is_head, keeps_client);
+        match self.transport.reply(response.status, response.message(), encoded.as_bytes()) {
+            Ok(()) if keeps_client && self.transport.is_flushed() => {
+                counters.record_traffic(self.transport.take_traffic());
+                upload.finish(&mut self.transport.input);
                 Next::Request
             }
             Ok(()) => Next::Linger,
-            Err(_gone) => Next::Close,
+            Err(_disconnected) => Next::Close,
         }
     }
 }

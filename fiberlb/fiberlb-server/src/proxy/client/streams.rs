@@ -1,6 +1,6 @@
-//! A client that speaks HTTP/2: each of its requests is served as if it had come by a connection of its own.
+//! Serves HTTP/2 clients. Each stream is handled like a separate client connection.
 //!
-//! When the door closes, the client is told so at once (GOAWAY), and requests that are under way go on to their end.
+//! When the frontend closes, the client gets a GOAWAY immediately and in-flight requests run to completion.
 
 use std::{
     future::poll_fn,
@@ -24,248 +24,253 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Client, HEAD_TIME_MAX, LINGER_TIME, Login, Next};
+use super::{Client, HEAD_TIMEOUT, LINGER_TIME, Login, Next};
 use crate::{
     access_log::Recorder,
-    handling::{Guest, Identity},
-    metadata::{handling::Passed, tls::CertificateHeader},
+    handling::{ClientPermit, Identity},
+    metadata::{handling::PassthroughHeaders, tls::CertificateHeader},
     proxy::{
         WorkerContext,
         connection_limit::ConnectionPermit,
         failure::Failure,
         frontend::ConnectionGuard,
-        http2::{Budget, Served, Trailers, Wire, for_clients},
+        http2::{Budget, ClientStream, Http2Transport, TrailerCounts, server_builder},
         timer::Timer,
         transport::Transport,
     },
 };
 
-type Accepted = (Request<RecvStream>, SendResponse<Bytes>);
+type AcceptedStream = (Request<RecvStream>, SendResponse<Bytes>);
 
-/// What all requests of a connection have in common.
-struct Origin {
+/// State shared by all streams of a connection.
+struct ConnectionContext {
     address: SocketAddr,
     server: SocketAddr,
     proxy: Option<IpAddr>,
     forwarded: Forwarded,
-    passed: Passed,
-    told: Vec<CertificateHeader>,
+    passed_headers: PassthroughHeaders,
+    certificate_headers: Vec<CertificateHeader>,
     identity: Option<Rc<Identity>>,
-    guest: Guest,
+    guest: ClientPermit,
     worker: Rc<WorkerContext>,
-    inside: ConnectionGuard,
-    secured_for: Option<Uuid>,
-    /// Each request under way has one more of it.
-    busy: Rc<()>,
-    _places: Option<[ConnectionPermit; 3]>,
+    guard: ConnectionGuard,
+    tls_audience: Option<Uuid>,
+    /// Each in-flight request holds a clone.
+    in_flight: Rc<()>,
+    _permits: Option<[ConnectionPermit; 3]>,
 }
 
-/// How far a connection is.
-struct Streams {
-    connection: Connection<Wire, Bytes>,
+/// Accepts the streams of a connection, and tracks its idle timeout and shutdown.
+struct StreamAcceptor {
+    connection: Connection<Http2Transport, Bytes>,
     budget: Rc<Budget>,
-    alarm: Timer,
-    /// The client knows that it has to go.
-    is_leaving: bool,
-    /// When the connection ends whatever the client does.
-    until: Option<Instant>,
-    /// Since when there is nothing to do, and how many messages had passed then.
+    timer: Timer,
+    /// A GOAWAY has been sent.
+    is_draining: bool,
+    /// When the connection is closed unconditionally.
+    close_deadline: Option<Instant>,
+    /// When the connection became idle. `messages` is the message count at that time.
     idle_since: Instant,
     messages: u64,
 }
 
 impl Client {
-    /// Whether the client speaks HTTP/2. It says so in its handshake, or just begins (RFC 9113 §3.2 and §3.3).
+    /// Detects HTTP/2 from ALPN or, without TLS, from the connection preface (RFC 9113 §3.2 and §3.3).
     pub(super) async fn is_http2(&mut self) -> Result<bool, Next> {
-        if self.secured_for.is_some() {
-            return Ok(self.line.is_http2());
+        if self.tls_audience.is_some() {
+            return Ok(self.transport.is_http2());
         }
-        let patience = self.inside.door().route().listener.client_data_timeout;
-        let mut begun_at = None;
+        let read_timeout = self.guard.frontend().route().listener.client_data_timeout;
+        let mut first_byte_at = None;
         loop {
-            let begun = self.line.input.bytes();
-            let (since, patience) = match Wire::is_begun_by(begun) {
+            let received = self.transport.input.bytes();
+            let (since, read_timeout) = match Http2Transport::starts_with_preface(received) {
                 Some(is_http2) => return Ok(is_http2),
-                None if begun.is_empty() => (Instant::now(), patience),
-                None => (*begun_at.get_or_insert_with(Instant::now), patience.min(HEAD_TIME_MAX)),
+                None if received.is_empty() => (Instant::now(), read_timeout),
+                None => (*first_byte_at.get_or_insert_with(Instant::now), read_timeout.min(HEAD_TIMEOUT)),
             };
-            self.wait(since, patience).await?;
+            self.wait_for_data(since, read_timeout).await?;
         }
     }
 
-    /// Serves all requests of a connection, many at the same time. It is a task of its own.
+    /// Serves the connection's streams concurrently. Runs in its own task.
     pub(super) async fn serve_streams(self) {
-        self.inside.attend().await;
+        self.guard.register_waker().await;
         let Self {
-            line,
-            alarm,
+            transport,
+            timer,
             address,
             server,
             proxy,
             forwarded,
-            passed,
-            told,
+            passed_headers,
+            certificate_headers,
             identity,
             guest,
             worker,
-            inside,
-            secured_for,
+            guard,
+            tls_audience,
             login: _,
             log: _,
-            _places,
+            _permits,
         } = self;
-        let (budget, patience) = (Rc::new(Budget::of_client()), patience(&inside));
-        let trailers = Rc::new(Trailers::default());
-        let wire = Wire::of_client(line, &budget, &trailers);
-        let Ok(Ok(connection)) = timeout(patience.min(HEAD_TIME_MAX), for_clients().handshake(wire)).await
+        let budget = Rc::new(Budget::for_client());
+        let read_timeout = client_data_timeout(&guard);
+        let trailers = Rc::new(TrailerCounts::default());
+        let wire = Http2Transport::for_client(transport, &budget, &trailers);
+        let Ok(Ok(connection)) =
+            timeout(read_timeout.min(HEAD_TIMEOUT), server_builder().handshake(wire)).await
         else {
             return;
         };
-        let mut streams = Streams {
+        let mut acceptor = StreamAcceptor {
             connection,
             budget,
-            alarm,
-            is_leaving: false,
-            until: None,
+            timer,
+            is_draining: false,
+            close_deadline: None,
             idle_since: Instant::now(),
             messages: 0,
         };
-        let busy = Rc::default();
-        let origin = Origin {
+        let in_flight = Rc::default();
+        let context = ConnectionContext {
             address,
             server,
             proxy,
             forwarded,
-            passed,
-            told,
+            passed_headers,
+            certificate_headers,
             identity,
             guest,
             worker,
-            inside,
-            secured_for,
-            busy,
-            _places,
+            guard,
+            tls_audience,
+            in_flight,
+            _permits,
         };
-        while let Some((request, respond)) = streams.next(&origin).await {
-            if origin.guest.is_surplus {
-                // It hears so in the answer, and then has to go.
-                streams.leave();
+        while let Some((request, respond)) = acceptor.next(&context).await {
+            if context.guest.is_over_limit {
+                // The client is over its connection limit: it gets an error response and a GOAWAY.
+                acceptor.drain();
             }
-            let (served, fault) = Served::new(request, respond, &trailers);
-            let mut client = origin.client(Transport::translated(served, &origin.worker.buffers));
-            let busy = Rc::clone(&origin.busy);
-            let listener = &origin.inside.door().route().listener;
-            let permit = listener.tenant.streams.try_enter(origin.worker.house.share(listener));
+            let (stream, fault) = ClientStream::new(request, respond, &trailers);
+            let mut client = context.client(Transport::from_http2(stream, &context.worker.buffers));
+            let in_flight = Rc::clone(&context.in_flight);
+            let listener = &context.guard.frontend().route().listener;
+            let permit =
+                listener.tenant.streams.try_acquire(context.worker.process_limit.project_budget(listener));
             drop(spawn_local(async move {
-                client.inside.attend().await;
+                client.guard.register_waker().await;
                 match fault {
                     None if permit.is_none() => client.refuse(Failure::ProjectBudget).await,
-                    None => client.serve_all().await,
-                    Some(fault) => client.refuse(Failure::of_request(fault)).await,
+                    None => client.serve_requests().await,
+                    Some(fault) => client.refuse(Failure::bad_request(fault)).await,
                 }
-                drop(busy);
+                drop(in_flight);
             }));
         }
     }
 
-    /// Answers a request that cannot be served.
+    /// Sends an error response and closes the stream.
     async fn refuse(mut self, failure: Failure) {
-        let next = self.give_up(None, &failure);
-        self.leave(next).await;
+        let next = self.fail_request(None, &failure);
+        self.close_connection(next).await;
     }
 }
 
-/// How long the client may be silent.
-fn patience(inside: &ConnectionGuard) -> Duration {
-    inside.door().route().listener.client_data_timeout
+fn client_data_timeout(guard: &ConnectionGuard) -> Duration {
+    guard.frontend().route().listener.client_data_timeout
 }
 
-impl Origin {
-    /// A client that has just this request.
-    fn client(&self, line: Transport) -> Client {
+impl ConnectionContext {
+    /// Creates the `Client` for one stream.
+    fn client(&self, transport: Transport) -> Client {
         Client {
-            line,
-            alarm: Timer::new(Instant::now() + patience(&self.inside)),
+            transport,
+            timer: Timer::new(Instant::now() + client_data_timeout(&self.guard)),
             address: self.address,
             server: self.server,
             proxy: self.proxy,
             forwarded: self.forwarded.clone(),
-            passed: self.passed,
-            told: self.told.clone(),
+            passed_headers: self.passed_headers,
+            certificate_headers: self.certificate_headers.clone(),
             identity: self.identity.clone(),
-            guest: self.guest.beside(),
+            guest: self.guest.for_stream(),
             worker: Rc::clone(&self.worker),
-            inside: self.inside.beside(),
-            secured_for: self.secured_for,
+            guard: self.guard.new_sibling(),
+            tls_audience: self.tls_audience,
             login: Login::default(),
             log: Recorder::default(),
-            _places: None,
+            _permits: None,
         }
     }
 
-    /// Whether new requests are to go elsewhere.
+    /// Whether the connection must stop accepting new requests.
     fn is_closed(&self) -> bool {
-        self.inside.door().is_closed() || Client::is_astray(&self.inside, self.secured_for)
+        self.guard.frontend().is_closed() || Client::is_stale(&self.guard, self.tls_audience)
     }
 }
 
-impl Streams {
-    /// The next request; `None` when the connection has ended.
-    async fn next(&mut self, origin: &Origin) -> Option<Accepted> {
+impl StreamAcceptor {
+    /// Accepts the next request. Returns `None` once the connection is closed.
+    async fn next(&mut self, context: &ConnectionContext) -> Option<AcceptedStream> {
         poll_fn(|cx| {
             loop {
-                if origin.is_closed() {
-                    self.leave();
+                if context.is_closed() {
+                    self.drain();
                 }
                 if let Poll::Ready(accepted) = self.connection.poll_accept(cx) {
                     let error = match accepted.transpose() {
                         Ok(accepted) => return Poll::Ready(accepted),
                         Err(error) => error,
                     };
-                    tracing::debug!(client = %origin.address, error = %chain(&error), "a connection has ended");
+                    tracing::debug!(client = %context.address, error = %chain(&error), "a connection has ended");
                     return Poll::Ready(None);
                 }
-                if self.budget.is_spent() && self.until.is_none() {
-                    tracing::debug!(client = %origin.address, "a client sends too many frames without content");
-                    self.end(Reason::ENHANCE_YOUR_CALM);
+                if self.budget.is_exhausted() && self.close_deadline.is_none() {
+                    tracing::debug!(client = %context.address, "a client sends too many frames without content");
+                    self.abort(Reason::ENHANCE_YOUR_CALM);
                     continue;
                 }
-                let until = self.until.unwrap_or_else(|| self.idle_until(origin));
-                if self.alarm.poll(until, cx).is_pending() {
+                let deadline = self.close_deadline.unwrap_or_else(|| self.idle_deadline(context));
+                if self.timer.poll(deadline, cx).is_pending() {
                     return Poll::Pending;
                 }
-                if self.until.is_some() {
+                if self.close_deadline.is_some() {
                     return Poll::Ready(None);
                 }
-                self.end(Reason::NO_ERROR);
+                self.abort(Reason::NO_ERROR);
             }
         })
         .await
     }
 
-    /// Has the client send new requests elsewhere.
-    fn leave(&mut self) {
-        if !self.is_leaving {
-            self.is_leaving = true;
+    /// Sends a graceful GOAWAY, so that the client opens no new streams.
+    fn drain(&mut self) {
+        if !self.is_draining {
+            self.is_draining = true;
             self.connection.graceful_shutdown();
         }
     }
 
-    /// Ends the connection, and leaves the client some time to hear of it.
-    fn end(&mut self, reason: Reason) {
-        self.is_leaving = true;
-        self.until = Some(Instant::now() + LINGER_TIME);
+    /// Aborts the connection, allowing `LINGER_TIME` for the GOAWAY to be delivered.
+    fn abort(&mut self, reason: Reason) {
+        self.is_draining = true;
+        self.close_deadline = Some(Instant::now() + LINGER_TIME);
         self.connection.abrupt_shutdown(reason);
     }
 
-    /// Until when the connection may stay if nothing happens. Requests under way have time-outs of their own, but not what they leave behind:
-    /// the end of an answer that the client does not take.
-    fn idle_until(&mut self, origin: &Origin) -> Instant {
-        if Rc::strong_count(&origin.busy) > 1 || self.messages != self.budget.messages() {
-            (self.idle_since, self.messages) = (Instant::now(), self.budget.messages());
+    /// The deadline for closing the connection if it stays idle. In-flight requests have their own timeouts,
+    /// so this covers the buffered end of a response that the client does not read.
+    fn idle_deadline(&mut self, context: &ConnectionContext) -> Instant {
+        if Rc::strong_count(&context.in_flight) > 1 || self.messages != self.budget.messages() {
+            self.idle_since = Instant::now();
+            self.messages = self.budget.messages();
         }
-        let until = self.idle_since + patience(&origin.inside);
-        let closed_until = origin.inside.door().idle_until(self.idle_since);
-        closed_until.filter(|_| !self.connection.has_streams()).map_or(until, |closed| closed.min(until))
+        let deadline = self.idle_since + client_data_timeout(&context.guard);
+        let drain_deadline = context.guard.frontend().drain_deadline(self.idle_since);
+        drain_deadline
+            .filter(|_| !self.connection.has_streams())
+            .map_or(deadline, |drain| drain.min(deadline))
     }
 }

@@ -9,53 +9,77 @@ use uuid::Uuid;
 
 use super::{Client, LINGER_TIME};
 use crate::{
-    handling::{Identity, forwarded},
+    handling::{Identity, forwarded_headers},
     proxy::{failure::Failure, frontend::ConnectionGuard},
 };
 
 impl Client {
-    /// Speaks TLS from here on, if that is what the listener does; `None` if nothing comes of it.
-    pub(super) async fn greet(mut self) -> Option<Self> {
-        let route = self.inside.door().route();
+    /// Performs the TLS handshake if the listener terminates TLS. Returns `None` if it fails.
+    pub(super) async fn accept_tls(mut self) -> Option<Self> {
+        let route = self.guard.frontend().route();
         let Some(tls) = &route.listener.tls else { return Some(self) };
         let worker = Rc::clone(&self.worker);
-        let mut secured = pin!(worker.handshakes.secure(self.line, tls.config.as_ref()?, &worker.buffers));
-        let (since, door, alarm) = (Instant::now(), self.inside.door(), &mut self.alarm);
-        let secured = poll_fn(|cx| match (secured.as_mut().poll(cx), door.idle_until(since)) {
-            (Poll::Pending, Some(until)) => {
-                alarm.poll(until, cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
-            }
-            (secured, _) => secured,
-        });
-        match secured.await {
-            Ok(line) => {
-                let identity = tls.asks_clients().then(|| Rc::new(Identity::read(line.certificate())));
-                let (passed, told) = (route.listener.handling.passed, tls.told());
-                let (client, known) = (self.address.ip(), identity.as_deref());
-                let forwarded = forwarded(client, Scheme::Https, door.port, passed, known, told);
-                let (told, secured_for) = (told.to_vec(), Some(tls.audience));
-                Some(Self { line, forwarded, passed, told, identity, secured_for, ..self })
+        let mut handshake =
+            pin!(worker.handshakes.accept(self.transport, tls.config.as_ref()?, &worker.buffers));
+        let started_at = Instant::now();
+        let frontend = self.guard.frontend();
+        let timer = &mut self.timer;
+        let handshake =
+            poll_fn(|cx| match (handshake.as_mut().poll(cx), frontend.drain_deadline(started_at)) {
+                (Poll::Pending, Some(deadline)) => {
+                    timer.poll(deadline, cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+                }
+                (poll, _) => poll,
+            });
+        match handshake.await {
+            Ok(transport) => {
+                let identity = tls
+                    .requests_client_certificate()
+                    .then(|| Rc::new(Identity::from_certificate(transport.peer_certificate())));
+                let passed_headers = route.listener.handling.passthrough;
+                let certificate_headers = tls.certificate_headers();
+                let client = self.address.ip();
+                let peer_identity = identity.as_deref();
+                let forwarded = forwarded_headers(
+                    client,
+                    Scheme::Https,
+                    frontend.port,
+                    passed_headers,
+                    peer_identity,
+                    certificate_headers,
+                );
+                let certificate_headers = certificate_headers.to_vec();
+                let tls_audience = Some(tls.audience);
+                Some(Self {
+                    transport,
+                    forwarded,
+                    passed_headers,
+                    certificate_headers,
+                    identity,
+                    tls_audience,
+                    ..self
+                })
             }
             Err(error) => {
                 let failure = Failure::Handshake(error);
-                route.counters.failed(&failure);
+                route.counters.record_failure(&failure);
                 tracing::debug!(listener = %route.listener.id, error = %chain(&failure), "a client is not let in");
                 None
             }
         }
     }
 
-    /// Whether the port has gone to another listener for which what the client sends is not meant: it has seen the certificate of the one
-    /// before, or has spoken in the clear where that is not done any more. The same if clients have to prove something else by now.
-    pub(super) fn is_astray(inside: &ConnectionGuard, secured_for: Option<Uuid>) -> bool {
-        let listener = &inside.door().route().listener;
-        listener.is_tcp || secured_for != listener.tls.as_ref().map(|tls| tls.audience)
+    /// Whether the connection no longer matches the port's listener: the client saw a previous listener's
+    /// certificate, the protocol has changed, or the client authentication settings have changed.
+    pub(super) fn is_stale(guard: &ConnectionGuard, tls_audience: Option<Uuid>) -> bool {
+        let listener = &guard.frontend().route().listener;
+        listener.is_tcp || tls_audience != listener.tls.as_ref().map(|tls| tls.audience)
     }
 
-    /// Says that the connection ends, so that nobody takes its end for an attack.
-    pub(super) async fn part(&mut self) {
-        let line = &mut self.line;
-        // Who takes no last word does without.
-        drop(timeout(LINGER_TIME, poll_fn(|cx| line.poll_end(cx))).await);
+    /// Sends a TLS `close_notify`, so that the client does not suspect a truncation attack.
+    pub(super) async fn send_close_notify(&mut self) {
+        let transport = &mut self.transport;
+        // Best effort: the client may have stopped reading.
+        drop(timeout(LINGER_TIME, poll_fn(|cx| transport.poll_shutdown(cx))).await);
     }
 }

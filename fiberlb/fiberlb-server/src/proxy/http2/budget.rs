@@ -1,9 +1,9 @@
-//! Frames that cost us something and carry nothing: PING, SETTINGS, empty DATA, and requests that are taken back.
+//! Rate-limits frames that cause work but carry no content: PING, SETTINGS, empty DATA and stream resets.
 //!
-//! Each is legal, and each costs next to nothing. Who sends nothing else is no client, though (CVE-2019-9512, -9515 and -9518, CVE-2023-44487,
-//! and CVE-2025-8671, where we are brought to take the requests back). So both sides of a connection are counted: such frames use up a
-//! budget, and messages that go out fill it again, because honest peers answer those with PING and `WINDOW_UPDATE`. Time fills it as well, but
-//! slowly.
+//! Each is legal and cheap, but a flood of them is an attack (CVE-2019-9512, -9515 and -9518, CVE-2023-44487,
+//! and CVE-2025-8671, in which the peer provokes the server's resets). Both directions are therefore counted.
+//! Such frames drain a budget, and outgoing content refills it, because legitimate peers respond to content
+//! with PING and `WINDOW_UPDATE`. The budget also refills slowly over time.
 
 use std::{cell::Cell, time::Duration};
 
@@ -11,52 +11,53 @@ use tokio::time::Instant;
 
 use super::frames::{DATA, END_STREAM, Frame, HEADERS, RST_STREAM};
 
-/// What may be used up at once. It is there again after [`PERIOD`].
+/// The maximum balance. It is restored after [`REFILL_INTERVAL`].
 const BUDGET: u32 = 2_000;
-const PERIOD: Duration = Duration::from_secs(10);
-/// For each frame that goes out with a head or data.
-const EARNED: u32 = 10;
-/// A request that is taken back has cost a member something.
+const REFILL_INTERVAL: Duration = Duration::from_secs(10);
+/// The credit for each outgoing frame with headers or data.
+const CREDIT_PER_FRAME: u32 = 10;
+/// A reset costs more, because its request has already caused work at a member.
 const RESET_COST: u32 = 4;
 
 fn has_content(frame: Frame) -> bool {
-    frame.kind == HEADERS || (frame.kind == DATA && frame.bytes > 0)
+    frame.kind == HEADERS || (frame.kind == DATA && frame.length > 0)
 }
 
-/// What a connection may still use up.
+/// A connection's remaining allowance of frames without content.
 #[derive(Debug)]
 pub(in crate::proxy) struct Budget {
-    /// What it costs when we take a request back, or refuse it.
+    /// The cost of a reset that the proxy sends.
     own_reset_cost: u32,
-    left: Cell<u32>,
-    since: Cell<Instant>,
-    is_spent: Cell<bool>,
+    remaining: Cell<u32>,
+    refilled_at: Cell<Instant>,
+    is_exhausted: Cell<bool>,
     messages: Cell<u64>,
 }
 
 impl Budget {
-    pub(in crate::proxy) fn of_client() -> Self {
+    pub(in crate::proxy) fn for_client() -> Self {
         Self::new(RESET_COST)
     }
 
-    /// Requests are taken back there because clients do so. That must not end a connection which others use as well.
-    pub(super) fn of_member() -> Self {
+    /// Resets sent to a member are free: clients cause them, and must not be able to close a shared
+    /// connection.
+    pub(super) fn for_member() -> Self {
         Self::new(0)
     }
 
     fn new(own_reset_cost: u32) -> Self {
         Self {
             own_reset_cost,
-            left: Cell::new(BUDGET),
-            since: Cell::new(Instant::now()),
-            is_spent: Cell::default(),
+            remaining: Cell::new(BUDGET),
+            refilled_at: Cell::new(Instant::now()),
+            is_exhausted: Cell::default(),
             messages: Cell::default(),
         }
     }
 
-    /// Whether the connection has to end.
-    pub(in crate::proxy) fn is_spent(&self) -> bool {
-        self.is_spent.get()
+    /// Whether the connection must be closed.
+    pub(in crate::proxy) fn is_exhausted(&self) -> bool {
+        self.is_exhausted.get()
     }
 
     /// Frames with content so far, in both directions.
@@ -64,7 +65,7 @@ impl Budget {
         self.messages.get()
     }
 
-    pub(super) fn received(&self, frame: Frame) {
+    pub(super) fn record_received(&self, frame: Frame) {
         match frame.kind {
             _ if has_content(frame) => self.messages.set(self.messages.get() + 1),
             DATA if frame.flags & END_STREAM != 0 => {}
@@ -73,24 +74,24 @@ impl Budget {
         }
     }
 
-    pub(super) fn sent(&self, frame: Frame) {
+    pub(super) fn record_sent(&self, frame: Frame) {
         if has_content(frame) {
             self.messages.set(self.messages.get() + 1);
-            self.left.set(BUDGET.min(self.left.get() + EARNED));
+            self.remaining.set(BUDGET.min(self.remaining.get() + CREDIT_PER_FRAME));
         } else if frame.kind == RST_STREAM {
             self.spend(self.own_reset_cost);
         }
     }
 
     fn spend(&self, cost: u32) {
-        // Only who has used it up has us look at the clock.
-        if self.left.get() < cost && self.since.get().elapsed() >= PERIOD {
-            self.since.set(Instant::now());
-            self.left.set(BUDGET);
+        // Read the clock only when the budget is exhausted.
+        if self.remaining.get() < cost && self.refilled_at.get().elapsed() >= REFILL_INTERVAL {
+            self.refilled_at.set(Instant::now());
+            self.remaining.set(BUDGET);
         }
-        match self.left.get().checked_sub(cost) {
-            Some(left) => self.left.set(left),
-            None => self.is_spent.set(true),
+        match self.remaining.get().checked_sub(cost) {
+            Some(remaining) => self.remaining.set(remaining),
+            None => self.is_exhausted.set(true),
         }
     }
 }
@@ -101,31 +102,32 @@ mod tests {
 
     use super::*;
 
-    const PING: Frame = Frame { bytes: 8, kind: 6, flags: 0, stream: 0 };
-    const ANSWER: Frame = Frame { bytes: 8, kind: HEADERS, flags: 0, stream: 1 };
+    const PING: Frame = Frame { length: 8, kind: 6, flags: 0, stream: 0 };
+    const RESPONSE: Frame = Frame { length: 8, kind: HEADERS, flags: 0, stream: 1 };
 
     #[tokio::test(start_paused = true)]
-    async fn only_who_sends_nothing_else_spends_it_all() {
-        let budget = Budget::of_client();
+    async fn only_ping_flood_exhausts_budget() {
+        let budget = Budget::for_client();
         for _ in 0..BUDGET * 3 {
-            budget.received(PING);
-            budget.sent(ANSWER);
+            budget.record_received(PING);
+            budget.record_sent(RESPONSE);
         }
-        assert!(!budget.is_spent());
+        assert!(!budget.is_exhausted());
         for _ in 0..3 {
-            (0..BUDGET).for_each(|_| budget.received(PING));
-            assert!(!budget.is_spent());
-            advance(PERIOD).await;
+            (0..BUDGET).for_each(|_| budget.record_received(PING));
+            assert!(!budget.is_exhausted());
+            advance(REFILL_INTERVAL).await;
         }
-        (0..=BUDGET).for_each(|_| budget.received(PING));
-        assert!(budget.is_spent());
+        (0..=BUDGET).for_each(|_| budget.record_received(PING));
+        assert!(budget.is_exhausted());
     }
 
     #[test]
-    fn clients_that_lose_interest_do_not_end_the_connection_to_a_member() {
-        for (budget, expected) in [(Budget::of_client(), true), (Budget::of_member(), false)] {
-            (0..BUDGET).for_each(|_| budget.sent(Frame { bytes: 4, kind: RST_STREAM, flags: 0, stream: 1 }));
-            assert_eq!(budget.is_spent(), expected);
+    fn sent_resets_exhaust_client_budget_but_not_member_budget() {
+        for (budget, expected) in [(Budget::for_client(), true), (Budget::for_member(), false)] {
+            (0..BUDGET)
+                .for_each(|_| budget.record_sent(Frame { length: 4, kind: RST_STREAM, flags: 0, stream: 1 }));
+            assert_eq!(budget.is_exhausted(), expected);
         }
     }
 }

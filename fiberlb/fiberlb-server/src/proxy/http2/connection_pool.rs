@@ -1,8 +1,7 @@
 //! The pool of multiplexed HTTP/2 connections to members.
 //!
-//! A member may end one at any time, and says up to which request it has worked (GOAWAY). Those that it has answered go on, and new ones get
-//! another connection. A machine that has gone without a word is noticed by the kernel, which asks it from time to time. We do not ask by
-//! PING, because servers of gRPC take that for an attack.
+//! A member may send GOAWAY at any time. Streams that it has accepted continue, and new requests use another
+//! connection. TCP keepalive detects dead hosts. PING is not used, because gRPC servers treat it as abuse.
 
 use std::{
     cell::RefCell,
@@ -26,147 +25,154 @@ use photon_runtime::errors::chain;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{sync::Mutex, task::spawn_local};
 
-use super::{Budget, STREAMS_MAX, Wire, broken, for_members, upstream::Sent};
+use super::{Budget, Http2Transport, STREAMS_MAX, client_builder, to_io_error, upstream::MemberStream};
 use crate::{
     plan::Target,
     proxy::{
         buffer::BufferPool,
-        connect::{dial, meet, sole_user},
+        connect::{dial, establish_transport, exclusive_client},
     },
-    proxy_protocol::Ends,
+    proxy_protocol::AddressPair,
 };
 
-/// Sweeps that a connection outlives without a request. There is one each second.
+/// The number of sweeps, one per second, that an idle connection survives.
 const IDLE_SWEEPS_MAX: u32 = 60;
-/// The same for one that only one client may use: there may be as many of them as clients.
-const SOLE_IDLE_SWEEPS_MAX: u32 = 4;
-/// After such a silence the kernel asks whether the other machine is there, and then each second.
-const SILENCE: Duration = Duration::from_secs(10);
-const QUESTIONS: u32 = 5;
-const SECOND: Duration = Duration::from_secs(1);
+/// The limit for connections reserved for one client. It is lower because there can be one per client.
+const EXCLUSIVE_IDLE_SWEEPS_MAX: u32 = 4;
+/// The idle time before the first TCP keepalive probe.
+const KEEPALIVE_TIME: Duration = Duration::from_secs(10);
+const KEEPALIVE_PROBES: u32 = 5;
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 type Key = (u128, Option<SocketAddr>);
 
-/// The connections of one worker.
+/// One worker's HTTP/2 connections to members.
 #[derive(Debug, Default)]
-pub(in crate::proxy) struct Trunks {
-    /// By the members' ids and the only client that may use them, if there is one.
-    by_member: RefCell<HashMap<Key, Seats>>,
+pub(in crate::proxy) struct Http2Pool {
+    /// Keyed by member ID and by the client that the connections are reserved for, if any.
+    by_member: RefCell<HashMap<Key, MemberConnections>>,
 }
 
 #[derive(Debug, Default)]
-struct Seats {
-    trunks: Vec<Trunk>,
-    /// Whoever makes a connection has this, so that others can join it instead of making their own.
+struct MemberConnections {
+    connections: Vec<PooledConnection>,
+    /// Held while connecting, so that concurrent requests share the new connection.
     connecting: Rc<Mutex<()>>,
 }
 
 #[derive(Debug)]
-struct Trunk {
-    requests: SendRequest<Bytes>,
-    member: Target,
-    /// Each request has one more of it.
-    place: Rc<()>,
+struct PooledConnection {
+    sender: SendRequest<Bytes>,
+    target: Target,
+    /// Each open stream holds a clone.
+    stream_token: Rc<()>,
     idle_sweeps: u32,
 }
 
-impl Trunk {
-    /// Whether the member takes new requests there.
+impl PooledConnection {
+    /// Whether the connection accepts new streams.
     fn is_open(&mut self) -> bool {
-        let ready = self.requests.poll_ready(&mut Context::from_waker(Waker::noop()));
+        let ready = self.sender.poll_ready(&mut Context::from_waker(Waker::noop()));
         !matches!(ready, Poll::Ready(Err(_)))
     }
 
-    /// Requests under way.
-    fn load(&self) -> usize {
-        Rc::strong_count(&self.place) - 1
+    fn stream_count(&self) -> usize {
+        Rc::strong_count(&self.stream_token) - 1
     }
 
-    fn join(&mut self) -> Sent {
+    fn open_stream(&mut self) -> MemberStream {
         self.idle_sweeps = 0;
-        Sent::new(self.requests.clone(), self.member.tls.is_some(), Rc::clone(&self.place))
+        MemberStream::new(self.sender.clone(), self.target.tls.is_some(), Rc::clone(&self.stream_token))
     }
 }
 
-impl Trunks {
-    /// Room for one more request in a connection that is there.
-    pub(in crate::proxy) fn join(
+impl Http2Pool {
+    /// Opens a stream on an existing connection with spare capacity.
+    pub(in crate::proxy) fn open_stream(
         &self,
         member: &Member<Target>,
-        sole_user: Option<SocketAddr>,
-    ) -> Option<Sent> {
+        exclusive_client: Option<SocketAddr>,
+    ) -> Option<MemberStream> {
         let mut by_member = self.by_member.borrow_mut();
-        let trunks = &mut by_member.get_mut(&(member.id, sole_user))?.trunks;
-        trunks.retain_mut(Trunk::is_open);
-        let has_room = |trunk: &&mut Trunk| {
-            let load_max = trunk.requests.current_max_send_streams().min(STREAMS_MAX as usize);
-            trunk.member == member.target && trunk.load() < load_max
+        let connections = &mut by_member.get_mut(&(member.id, exclusive_client))?.connections;
+        connections.retain_mut(PooledConnection::is_open);
+        let has_capacity = |pooled: &&mut PooledConnection| {
+            let streams_max = pooled.sender.current_max_send_streams().min(STREAMS_MAX as usize);
+            pooled.target == member.target && pooled.stream_count() < streams_max
         };
-        trunks.iter_mut().find(has_room).map(Trunk::join)
+        connections.iter_mut().find(has_capacity).map(PooledConnection::open_stream)
     }
 
-    /// Makes a connection, or joins one that somebody else has made in the meantime.
+    /// Opens a stream on a new connection, or on one that a concurrent request has just established.
     pub(in crate::proxy) async fn connect(
         &self,
         member: &Member<Target>,
-        ends: Ends,
+        addresses: AddressPair,
         buffers: &Rc<BufferPool>,
-    ) -> io::Result<Sent> {
-        let key = (member.id, sole_user(&member.target, ends.client));
+    ) -> io::Result<MemberStream> {
+        let key = (member.id, exclusive_client(&member.target, addresses.client));
         let connecting = Rc::clone(&self.by_member.borrow_mut().entry(key).or_default().connecting);
-        let _turn = connecting.lock().await;
-        if let Some(joined) = self.join(member, key.1) {
-            return Ok(joined);
+        let _guard = connecting.lock().await;
+        if let Some(member_stream) = self.open_stream(member, key.1) {
+            return Ok(member_stream);
         }
-        let stream = dial(&member.target, ends).await?;
-        let questions = TcpKeepalive::new().with_time(SILENCE).with_interval(SECOND).with_retries(QUESTIONS);
+        let stream = dial(&member.target, addresses).await?;
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_TIME)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(KEEPALIVE_PROBES);
         let socket = SockRef::from(&stream);
-        socket.set_tcp_keepalive(&questions)?;
-        socket.set_tcp_user_timeout(Some(SILENCE + SECOND * QUESTIONS))?;
+        socket.set_tcp_keepalive(&keepalive)?;
+        socket.set_tcp_user_timeout(Some(KEEPALIVE_TIME + KEEPALIVE_INTERVAL * KEEPALIVE_PROBES))?;
 
-        let budget = Rc::new(Budget::of_member());
-        let wire = Wire::to_member(meet(stream, &member.target, buffers).await?, &budget);
-        let (requests, connection) = for_members().handshake(wire).await.map_err(broken)?;
+        let budget = Rc::new(Budget::for_member());
+        let transport = establish_transport(stream, &member.target, buffers).await?;
+        let wire = Http2Transport::for_member(transport, &budget);
+        let (sender, connection) = client_builder().handshake(wire).await.map_err(to_io_error)?;
         drop(spawn_local(drive(connection, budget)));
-        let mut trunk =
-            Trunk { requests, member: member.target.clone(), place: Rc::default(), idle_sweeps: 0 };
-        let joined = trunk.join();
-        self.by_member.borrow_mut().entry(key).or_default().trunks.push(trunk);
-        Ok(joined)
+        let mut pooled = PooledConnection {
+            sender,
+            target: member.target.clone(),
+            stream_token: Rc::default(),
+            idle_sweeps: 0,
+        };
+        let member_stream = pooled.open_stream();
+        self.by_member.borrow_mut().entry(key).or_default().connections.push(pooled);
+        Ok(member_stream)
     }
 
-    /// Ends those that nobody has needed for a while. To be called each second.
+    /// Drops expired and closed connections. Call once per second.
     pub(in crate::proxy) fn sweep(&self) {
-        self.keep(|trunk| {
-            let is_sole = trunk.member.proxy.is_some();
-            let idle_sweeps_max = if is_sole { SOLE_IDLE_SWEEPS_MAX } else { IDLE_SWEEPS_MAX };
-            trunk.idle_sweeps = if trunk.load() > 0 { 0 } else { trunk.idle_sweeps + 1 };
-            trunk.idle_sweeps <= idle_sweeps_max && trunk.is_open()
+        self.retain(|pooled| {
+            let is_exclusive = pooled.target.proxy.is_some();
+            let idle_sweeps_max = if is_exclusive { EXCLUSIVE_IDLE_SWEEPS_MAX } else { IDLE_SWEEPS_MAX };
+            pooled.idle_sweeps = if pooled.stream_count() > 0 { 0 } else { pooled.idle_sweeps + 1 };
+            pooled.idle_sweeps <= idle_sweeps_max && pooled.is_open()
         });
     }
 
-    /// Ends those that nobody needs now, because the process has too much open.
+    /// Closes all idle connections, to free file descriptors.
     pub(in crate::proxy) fn clear(&self) {
-        self.keep(|trunk| trunk.load() > 0);
+        self.retain(|pooled| pooled.stream_count() > 0);
     }
 
-    /// Forgets all others. Their requests go on to their end.
-    fn keep(&self, mut is_kept: impl FnMut(&mut Trunk) -> bool) {
-        self.by_member.borrow_mut().retain(|_, seats| {
-            seats.trunks.retain_mut(&mut is_kept);
-            !seats.trunks.is_empty() || Rc::strong_count(&seats.connecting) > 1
+    /// Removes the connections that fail the predicate. Their open streams run to completion.
+    fn retain(&self, mut should_retain: impl FnMut(&mut PooledConnection) -> bool) {
+        self.by_member.borrow_mut().retain(|_, entry| {
+            entry.connections.retain_mut(&mut should_retain);
+            !entry.connections.is_empty() || Rc::strong_count(&entry.connecting) > 1
         });
     }
 }
 
-/// Carries the requests of a connection until it ends.
-async fn drive(connection: Connection<Wire>, budget: Rc<Budget>) {
+/// Drives a connection until it closes or exhausts its frame budget.
+async fn drive(connection: Connection<Http2Transport>, budget: Rc<Budget>) {
     let mut connection = pin!(connection);
-    let ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
-        Poll::Pending if budget.is_spent() => Poll::Ready(Err(Reason::ENHANCE_YOUR_CALM.into())),
-        ended => ended,
+    let result = poll_fn(|cx| match connection.as_mut().poll(cx) {
+        Poll::Pending if budget.is_exhausted() => Poll::Ready(Err(Reason::ENHANCE_YOUR_CALM.into())),
+        result => result,
     });
-    if let Err(error) = ended.await {
+    if let Err(error) = result.await {
         tracing::debug!(error = %chain(&error), "a connection to a member has ended");
     }
 }

@@ -1,4 +1,4 @@
-//! A client's request that came over HTTP/2: the rest of the proxy reads it as HTTP/1.1, and writes its answer like that.
+//! Adapts a client's HTTP/2 stream, so that the proxy reads the request and writes the response as HTTP/1.1.
 
 use std::{
     cell::Cell,
@@ -14,43 +14,43 @@ use http::Request;
 use tokio::io::ReadBuf;
 
 use super::{
-    Trailers, Translated, broken, incoming::Incoming, invalid, outgoing::Outgoing, queue::Queue, requests,
-    responses,
+    StreamAdapter, TrailerCounts, incoming::Incoming, invalid_data, outgoing::Outgoing, queue::Queue,
+    requests, responses, to_io_error,
 };
 
 #[derive(Debug)]
-pub(in crate::proxy) struct Served {
+pub(in crate::proxy) struct ClientStream {
     queue: Queue,
     incoming: Incoming,
-    answer: Stage,
-    asked: RequestSummary,
+    response: Stage,
+    summary: RequestSummary,
     is_grpc: bool,
-    /// For a WebSocket, the request is over with its head, and what follows belongs to the tunnel, if there will be one.
+    /// A WebSocket request ends with its head. Later data belongs to the tunnel, if the upgrade succeeds.
     is_websocket: bool,
-    /// Nothing more is written. What the client still sends is for nobody.
-    is_over: bool,
-    is_broken: Cell<bool>,
+    /// The write side has been shut down, so the rest of the request body is ignored.
+    is_shut_down: bool,
+    is_aborted: Cell<bool>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// The head that counts was not written yet.
+    /// The final response head has not been sent yet.
     Head(SendResponse<Bytes>),
     Data(Outgoing),
-    /// The same, and it is a WebSocket's.
+    /// Like `Data`, for a WebSocket.
     Tunnel(Outgoing),
 }
 
-impl Served {
-    /// A request as it has arrived, and what is wrong with it.
+impl ClientStream {
+    /// Wraps an accepted stream. Also returns the fault if the request cannot be translated.
     pub(in crate::proxy) fn new(
         request: Request<RecvStream>,
         respond: SendResponse<Bytes>,
-        trailers: &Rc<Trailers>,
+        trailers: &Rc<TrailerCounts>,
     ) -> (Self, Option<Fault>) {
         let (head, stream) = request.into_parts();
         let is_websocket = requests::is_websocket(&head);
-        let asked = RequestSummary::by(head.method.as_str());
+        let summary = RequestSummary::for_method(head.method.as_str());
         let mut queue = Queue::default();
         let (framing, fault) = match requests::to_http1(&head, !stream.is_end_stream()) {
             Ok((text, framing)) => {
@@ -59,48 +59,48 @@ impl Served {
             }
             Err(fault) => (Framing::Length(0), Some(fault)),
         };
-        let served = Self {
+        let adapter = Self {
             queue,
             incoming: Incoming::new(stream, framing, Some(Rc::clone(trailers))),
-            answer: Stage::Head(respond),
-            asked: if is_websocket { asked.upgrading() } else { asked },
+            response: Stage::Head(respond),
+            summary: if is_websocket { summary.upgrading() } else { summary },
             is_grpc: requests::is_grpc(&head.headers),
             is_websocket,
-            is_over: false,
-            is_broken: Cell::new(false),
+            is_shut_down: false,
+            is_aborted: Cell::new(false),
         };
-        (served, fault)
+        (adapter, fault)
     }
 
-    /// Sends the head at the beginning of what was written, and returns its length.
-    fn pass_head(&mut self, written: &[u8]) -> io::Result<usize> {
-        let Stage::Head(respond) = &mut self.answer else { return Ok(0) };
-        let answer = ResponseHead::read(written, 0, self.asked).map_err(invalid)?;
-        let answer = answer.ok_or_else(|| invalid("incomplete response headers"))?;
-        let head = responses::to_http2(&answer, self.is_websocket).map_err(invalid)?;
-        if answer.is_interim() {
-            respond.send_informational(head).map_err(broken)?;
-            return Ok(answer.head_bytes);
+    /// Sends the response head at the start of `bytes`, and returns its length.
+    fn send_head(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Stage::Head(respond) = &mut self.response else { return Ok(0) };
+        let response = ResponseHead::read(bytes, 0, self.summary).map_err(invalid_data)?;
+        let response = response.ok_or_else(|| invalid_data("incomplete response headers"))?;
+        let head = responses::to_http2(&response, self.is_websocket).map_err(invalid_data)?;
+        if response.is_interim() {
+            respond.send_informational(head).map_err(to_io_error)?;
+            return Ok(response.head_bytes);
         }
-        let has_ended = answer.framing == Framing::Length(0);
-        let stream = respond.send_response(head, has_ended).map_err(broken)?;
-        let outgoing = Outgoing::new(stream, answer.framing);
-        let is_tunnel = answer.framing == Framing::Tunnel;
-        self.answer = if is_tunnel { Stage::Tunnel(outgoing) } else { Stage::Data(outgoing) };
-        Ok(answer.head_bytes)
+        let is_end_stream = response.framing == Framing::Length(0);
+        let stream = respond.send_response(head, is_end_stream).map_err(to_io_error)?;
+        let outgoing = Outgoing::new(stream, response.framing);
+        let is_tunnel = response.framing == Framing::Tunnel;
+        self.response = if is_tunnel { Stage::Tunnel(outgoing) } else { Stage::Data(outgoing) };
+        Ok(response.head_bytes)
     }
 }
 
-impl Translated for Served {
-    fn poll_read(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let is_tunnel = matches!(self.answer, Stage::Tunnel(_));
-        if !is_tunnel && (self.is_over || self.is_websocket) {
-            self.queue.read(room);
+impl StreamAdapter for ClientStream {
+    fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let is_tunnel = matches!(self.response, Stage::Tunnel(_));
+        if !is_tunnel && (self.is_shut_down || self.is_websocket) {
+            self.queue.read(buf);
             return Poll::Ready(Ok(()));
         }
-        let read = self.incoming.poll_read(cx, &mut self.queue, room);
+        let read = self.incoming.poll_read(cx, &mut self.queue, buf);
         if self.incoming.is_malformed() {
-            match &mut self.answer {
+            match &mut self.response {
                 Stage::Head(respond) => respond.send_reset(Reason::PROTOCOL_ERROR),
                 Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.reset(Reason::PROTOCOL_ERROR),
             }
@@ -108,41 +108,43 @@ impl Translated for Served {
         read
     }
 
-    fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let mut written = Vec::with_capacity(pieces.iter().map(|piece| piece.len()).sum());
-        pieces.iter().for_each(|piece| written.extend_from_slice(piece));
-        let mut taken = 0;
-        while taken < written.len() && matches!(self.answer, Stage::Head(_)) {
-            taken += self.pass_head(&written[taken..])?;
+    fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
+        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        let mut consumed = 0;
+        while consumed < bytes.len() && matches!(self.response, Stage::Head(_)) {
+            consumed += self.send_head(&bytes[consumed..])?;
         }
-        match &mut self.answer {
-            Stage::Head(_) => Ok(taken),
-            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => Ok(taken + outgoing.take(&written[taken..])?),
+        match &mut self.response {
+            Stage::Head(_) => Ok(consumed),
+            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => {
+                Ok(consumed + outgoing.write(&bytes[consumed..])?)
+            }
         }
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.answer {
+        match &mut self.response {
             Stage::Head(_) => Poll::Ready(self.write(&[IoSlice::new(data)])),
-            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.poll_take(cx, data),
+            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.poll_write(cx, data),
         }
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(match &mut self.answer {
+        Poll::Ready(match &mut self.response {
             Stage::Head(respond) => match respond.poll_reset(cx) {
                 Poll::Pending => Ok(()),
-                Poll::Ready(reset) => Err(broken(reset.map_or_else(|error| error, h2::Error::from))),
+                Poll::Ready(reset) => Err(to_io_error(reset.map_or_else(|error| error, h2::Error::from))),
             },
-            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.check(cx),
+            Stage::Data(outgoing) | Stage::Tunnel(outgoing) => outgoing.check_reset(cx),
         })
     }
 
     fn poll_shutdown(&mut self) -> Poll<io::Result<()>> {
-        self.is_over = true;
-        Poll::Ready(match &mut self.answer {
+        self.is_shut_down = true;
+        Poll::Ready(match &mut self.response {
             Stage::Head(respond) => {
-                // Nobody has looked at it, and it may come again by another connection.
+                // The request was not processed, so the client may retry it on another connection.
                 respond.send_reset(Reason::REFUSED_STREAM);
                 Ok(())
             }
@@ -150,31 +152,32 @@ impl Translated for Served {
         })
     }
 
-    fn break_off(&self) {
-        self.is_broken.set(true);
+    fn abort(&self) {
+        self.is_aborted.set(true);
     }
 
-    fn fail(&mut self, status: u16, text: &str) -> io::Result<bool> {
-        if let Stage::Head(respond) = &mut self.answer
+    fn try_send_error(&mut self, status: u16, text: &str) -> io::Result<bool> {
+        if let Stage::Head(respond) = &mut self.response
             && self.is_grpc
         {
-            let stream = respond.send_response(responses::failure(status, text), true).map_err(broken)?;
-            self.answer = Stage::Data(Outgoing::new(stream, Framing::Length(0)));
+            let stream =
+                respond.send_response(responses::grpc_error(status, text), true).map_err(to_io_error)?;
+            self.response = Stage::Data(Outgoing::new(stream, Framing::Length(0)));
             return Ok(true);
         }
         Ok(false)
     }
 }
 
-impl Drop for Served {
+impl Drop for ClientStream {
     fn drop(&mut self) {
-        if !self.is_broken.get() {
+        if !self.is_aborted.get() {
             return;
         }
-        match &mut self.answer {
+        match &mut self.response {
             Stage::Head(respond) => respond.send_reset(Reason::INTERNAL_ERROR),
             Stage::Data(outgoing) | Stage::Tunnel(outgoing) => {
-                outgoing.break_off(self.is_grpc.then(responses::lost));
+                outgoing.abort(self.is_grpc.then(responses::grpc_truncated_trailers));
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Finds the frames in the bytes of a connection, before the library reads them or after it has written them.
+//! Finds frame boundaries in a connection's bytes, before `h2` reads them or after it has written them.
 
 // Types and flags (RFC 9113 §6).
 pub(super) const DATA: u8 = 0;
@@ -14,57 +14,57 @@ pub(super) const PRIORITY: u8 = 0x20;
 pub(super) const HEAD_BYTES: usize = 9;
 const RESERVED_BIT: u32 = 1 << 31;
 
-/// One direction of a connection.
+/// An incremental frame parser for one direction of a connection.
 #[derive(Debug)]
-pub(super) struct Frames {
+pub(super) struct FrameScanner {
     head: [u8; HEAD_BYTES],
-    /// How much of the head is there.
-    known: usize,
-    /// Bytes until the next one.
-    left: usize,
+    /// The number of bytes of `head` received so far.
+    head_len: usize,
+    /// The number of bytes before the next frame header.
+    remaining: usize,
 }
 
-/// The head of a frame (§4.1).
+/// A frame header (RFC 9113 §4.1).
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Frame {
-    pub(super) bytes: usize,
+    pub(super) length: usize,
     pub(super) kind: u8,
     pub(super) flags: u8,
     pub(super) stream: u32,
 }
 
-/// What comes next on a connection.
+/// A frame header or a run of payload bytes.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Piece<'a> {
+pub(super) enum FramePart<'a> {
     Head(Frame),
-    /// Some of what follows a head, or precedes the first.
+    /// Part of a frame's payload, or of the connection preface.
     Payload(&'a [u8]),
 }
 
-impl Frames {
-    /// Frames that follow as many other bytes.
-    pub(super) fn behind(bytes: usize) -> Self {
-        Self { head: [0; HEAD_BYTES], known: 0, left: bytes }
+impl FrameScanner {
+    /// Creates a scanner whose first frame follows a preface of `bytes` bytes.
+    pub(super) fn after_preface(bytes: usize) -> Self {
+        Self { head: [0; HEAD_BYTES], head_len: 0, remaining: bytes }
     }
 
-    /// Looks at the next bytes, and tells what they are.
-    pub(super) fn follow(&mut self, mut bytes: &[u8], mut found: impl FnMut(Piece<'_>)) {
+    /// Scans the next bytes of the connection, and calls `on_part` for each part.
+    pub(super) fn scan(&mut self, mut bytes: &[u8], mut on_part: impl FnMut(FramePart<'_>)) {
         while !bytes.is_empty() {
-            let (payload, rest) = bytes.split_at(self.left.min(bytes.len()));
+            let (payload, rest) = bytes.split_at(self.remaining.min(bytes.len()));
             if !payload.is_empty() {
-                self.left -= payload.len();
-                found(Piece::Payload(payload));
+                self.remaining -= payload.len();
+                on_part(FramePart::Payload(payload));
             }
-            let known = (HEAD_BYTES - self.known).min(rest.len());
-            self.head[self.known..][..known].copy_from_slice(&rest[..known]);
-            self.known += known;
-            bytes = &rest[known..];
-            if self.known == HEAD_BYTES {
+            let copied = (HEAD_BYTES - self.head_len).min(rest.len());
+            self.head[self.head_len..][..copied].copy_from_slice(&rest[..copied]);
+            self.head_len += copied;
+            bytes = &rest[copied..];
+            if self.head_len == HEAD_BYTES {
                 let [high, middle, low, kind, flags, stream @ ..] = self.head;
-                self.known = 0;
-                self.left = u32::from_be_bytes([0, high, middle, low]) as usize;
+                self.head_len = 0;
+                self.remaining = u32::from_be_bytes([0, high, middle, low]) as usize;
                 let stream = u32::from_be_bytes(stream) & !RESERVED_BIT;
-                found(Piece::Head(Frame { bytes: self.left, kind, flags, stream }));
+                on_part(FramePart::Head(Frame { length: self.remaining, kind, flags, stream }));
             }
         }
     }
@@ -80,16 +80,18 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn frames_are_found_however_they_are_cut() {
+    fn scan_is_independent_of_read_boundaries() {
         let bytes =
             [b"PRI".to_vec(), frame(4, 0, 0, b""), frame(0, 1, 3, b"data"), frame(6, 0, 0, b"12345678")];
         let bytes = bytes.concat();
         for size in 1..=bytes.len() {
-            let (mut frames, mut heads, mut payloads) = (Frames::behind(3), Vec::new(), Vec::new());
+            let mut scanner = FrameScanner::after_preface(3);
+            let mut heads = Vec::new();
+            let mut payloads = Vec::new();
             for part in bytes.chunks(size) {
-                frames.follow(part, |piece| match piece {
-                    Piece::Head(frame) => heads.push((frame.kind, frame.stream, frame.bytes)),
-                    Piece::Payload(bytes) => payloads.extend_from_slice(bytes),
+                scanner.scan(part, |piece| match piece {
+                    FramePart::Head(frame) => heads.push((frame.kind, frame.stream, frame.length)),
+                    FramePart::Payload(bytes) => payloads.extend_from_slice(bytes),
                 });
             }
             assert_eq!(heads, [(4, 0, 0), (0, 3, 4), (6, 0, 8)], "in parts of {size}");

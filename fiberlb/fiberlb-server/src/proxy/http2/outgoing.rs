@@ -1,4 +1,4 @@
-//! The data of a message that is written as HTTP/1.1, and goes over HTTP/2.
+//! Sends an HTTP/1.1 body over an HTTP/2 stream.
 
 use std::{
     io,
@@ -10,9 +10,9 @@ use fiberlb_http::{Body, Framing, Part};
 use h2::{Reason, SendStream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::{broken, invalid};
+use super::{invalid_data, to_io_error};
 
-/// Data of one frame. With its head it fills a record of TLS, and every peer takes as much.
+/// The maximum frame payload. With its header it fills one TLS record, and every peer accepts this size.
 const FRAME_BYTES_MAX: usize = (16 << 10) - 9;
 
 #[derive(Debug)]
@@ -23,83 +23,86 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// What follows a head. If that is nothing, the stream has ended with it.
+    /// Wraps a stream whose headers have been sent, with END_STREAM if the body is empty.
     pub(super) fn new(stream: SendStream<Bytes>, framing: Framing) -> Self {
         let body = Body::new(framing);
         let has_ended = body.is_complete();
         Self { stream, body, has_ended }
     }
 
-    /// Takes as much as can go at once.
-    pub(super) fn take(&mut self, data: &[u8]) -> io::Result<usize> {
-        let mut taken = 0;
-        while taken < data.len() {
-            let bytes = self.take_frame(&data[taken..])?;
+    /// Sends as much as flow control allows, and returns the number of bytes consumed.
+    pub(super) fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        let mut consumed = 0;
+        while consumed < data.len() {
+            let bytes = self.write_frame(&data[consumed..])?;
             if bytes == 0 {
-                return Ok(taken);
+                return Ok(consumed);
             }
-            taken += bytes;
+            consumed += bytes;
         }
         if !self.has_ended {
-            // What was reserved for the framing of HTTP/1.1 is for other streams.
+            // Release the capacity reserved for HTTP/1.1 framing bytes to other streams.
             self.stream.reserve_capacity(0);
         }
-        Ok(taken)
+        Ok(consumed)
     }
 
-    /// Takes what fits into one frame. Small chunks share it, as each frame costs far more memory than their data.
-    fn take_frame(&mut self, data: &[u8]) -> io::Result<usize> {
-        let wanted = data.len().min(FRAME_BYTES_MAX);
-        self.stream.reserve_capacity(wanted);
-        let room = self.stream.capacity().min(wanted);
-        let (mut frame, mut trailers, mut taken) = (Vec::with_capacity(room), HeaderMap::new(), 0);
-        while taken < data.len() {
-            let mut rest = &data[taken..];
+    /// Sends one frame. Small chunks are coalesced, because a frame's memory overhead far exceeds their data.
+    fn write_frame(&mut self, data: &[u8]) -> io::Result<usize> {
+        let requested = data.len().min(FRAME_BYTES_MAX);
+        self.stream.reserve_capacity(requested);
+        let capacity = self.stream.capacity().min(requested);
+        let mut frame = Vec::with_capacity(capacity);
+        let mut trailers = HeaderMap::new();
+        let mut consumed = 0;
+        while consumed < data.len() {
+            let mut rest = &data[consumed..];
             if self.body.is_in_data() {
-                rest = &rest[..rest.len().min(room - frame.len())];
+                rest = &rest[..rest.len().min(capacity - frame.len())];
                 if rest.is_empty() {
                     break;
                 }
             }
-            let part = self.body.take_part(rest).map_err(invalid)?;
-            let (part, bytes) = part.ok_or_else(|| invalid("data after the end of the message"))?;
+            let part = self.body.take_part(rest).map_err(invalid_data)?;
+            let (part, bytes) = part.ok_or_else(|| invalid_data("data after the end of the message"))?;
             match part {
                 Part::Framing => {}
                 Part::Data => frame.extend_from_slice(&rest[..bytes]),
                 Part::Trailers => trailers = read_trailers(&rest[..bytes])?,
             }
-            taken += bytes;
+            consumed += bytes;
         }
         self.send(frame, trailers, self.body.is_complete())?;
-        Ok(taken)
+        Ok(consumed)
     }
 
-    /// Takes some data as soon as any can go.
-    pub(super) fn poll_take(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
+    /// Sends some of `data`, waiting for flow control capacity if necessary.
+    pub(super) fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         loop {
-            let taken = self.take(data)?;
-            if taken > 0 || data.is_empty() {
-                return Poll::Ready(Ok(taken));
+            let consumed = self.write(data)?;
+            if consumed > 0 || data.is_empty() {
+                return Poll::Ready(Ok(consumed));
             }
             match ready!(self.stream.poll_capacity(cx)) {
                 Some(Ok(_)) => {}
-                Some(Err(error)) => return Poll::Ready(Err(broken(error))),
+                Some(Err(error)) => return Poll::Ready(Err(to_io_error(error))),
                 None => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
             }
         }
     }
 
-    /// Sends data, and what ends the message if this is the last of it.
+    /// Sends data and trailers, and ends the stream if `is_last`.
     fn send(&mut self, data: Vec<u8>, trailers: HeaderMap, is_last: bool) -> io::Result<()> {
         self.has_ended = is_last;
         let ends_with_data = is_last && trailers.is_empty();
         if ends_with_data || !data.is_empty() {
-            self.stream.send_data(data.into(), ends_with_data).map_err(broken)?;
+            self.stream.send_data(data.into(), ends_with_data).map_err(to_io_error)?;
         }
-        if trailers.is_empty() { Ok(()) } else { self.stream.send_trailers(trailers).map_err(broken) }
+        if trailers.is_empty() { Ok(()) } else { self.stream.send_trailers(trailers).map_err(to_io_error) }
     }
 
-    /// Nothing more comes. That may be how the message ends; otherwise it is left without an end.
+    /// Handles EOF. Ends the stream only if the body may end here, so that a truncated body never gets
+    /// END_STREAM.
     pub(super) fn end(&mut self) -> io::Result<()> {
         if self.has_ended || !self.body.may_end_here() {
             return Ok(());
@@ -107,8 +110,8 @@ impl Outgoing {
         self.send(Vec::new(), HeaderMap::new(), true)
     }
 
-    /// Ends a message that is not whole: in an error, or with trailers that tell of one.
-    pub(super) fn break_off(&mut self, trailers: Option<HeaderMap>) {
+    /// Aborts an incomplete message with the given error trailers, or else with a reset.
+    pub(super) fn abort(&mut self, trailers: Option<HeaderMap>) {
         if self.has_ended {
             return;
         }
@@ -118,19 +121,18 @@ impl Outgoing {
         }
     }
 
-    /// Ends the stream in an error.
     pub(super) fn reset(&mut self, reason: Reason) {
         self.stream.send_reset(reason);
     }
 
-    /// Fails if the other side wants no more of it. Otherwise the task is woken when that is so.
-    pub(super) fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+    /// Fails if the peer has reset the stream. Otherwise registers the task to be woken on a reset.
+    pub(super) fn check_reset(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.has_ended {
             return Ok(());
         }
         match self.stream.poll_reset(cx) {
             Poll::Pending => Ok(()),
-            Poll::Ready(reset) => Err(broken(reset.map_or_else(|error| error, h2::Error::from))),
+            Poll::Ready(reset) => Err(to_io_error(reset.map_or_else(|error| error, h2::Error::from))),
         }
     }
 }
@@ -138,8 +140,8 @@ impl Outgoing {
 fn read_trailers(part: &[u8]) -> io::Result<HeaderMap> {
     let mut trailers = HeaderMap::new();
     for (name, value) in Body::trailers(part) {
-        let name = HeaderName::from_bytes(name.as_bytes()).map_err(invalid)?;
-        trailers.append(name, HeaderValue::from_bytes(value).map_err(invalid)?);
+        let name = HeaderName::from_bytes(name.as_bytes()).map_err(invalid_data)?;
+        trailers.append(name, HeaderValue::from_bytes(value).map_err(invalid_data)?);
     }
     Ok(trailers)
 }

@@ -1,20 +1,23 @@
-//! Carries the four characters that HTTP/1.1 accepts in a URL, and the `http` crate rejects, through the `h2` crate.
+//! Gets four URL characters through the `h2` crate that the HTTP/1.1 parser accepts but the `http` crate
+//! rejects.
 //!
-//! The masked path must have the same length, or the HPACK tables of both ends would diverge. `http` accepts UTF-8, which is otherwise
-//! rejected here, so such a character and its neighbours become one UTF-8 character of as many bytes.
+//! The masked path must keep its length, or the peers' HPACK tables would diverge. `http` accepts UTF-8,
+//! which the proxy otherwise rejects, so each such character is merged with its neighbours into one UTF-8
+//! character of the same total length.
 
 use std::borrow::Cow;
 
 const MASKED: [u8; 4] = *b"\"<>`";
-/// First code points for a masked character before another, after another, and for two around another.
+/// Base code points for the three patterns: a masked character before a neighbour, one after a neighbour, and
+/// two around a neighbour.
 const BEFORE: u32 = 0x400;
 const AFTER: u32 = 0x600;
 const AROUND: u32 = 0xe000;
 
-/// The path that `h2` is given instead; `None`: the original.
+/// Returns the masked path for `h2`, or `None` to leave it unchanged.
 pub(super) fn mask(path: &[u8]) -> Option<Vec<u8>> {
     if !path.is_ascii() {
-        // Must still be rejected, and never be taken for a masked path.
+        // A non-ASCII path must still be rejected, so move it out of the ranges that masking uses.
         return Some(
             path.iter()
                 .map(|byte| match byte {
@@ -28,7 +31,8 @@ pub(super) fn mask(path: &[u8]) -> Option<Vec<u8>> {
     if !path.iter().any(|byte| MASKED.contains(byte)) || !path.iter().all(u8::is_ascii_graphic) {
         return None;
     }
-    let (mut rest, mut masked) = (path.strip_prefix(b"/")?, String::from("/"));
+    let mut rest = path.strip_prefix(b"/")?;
+    let mut masked = String::from("/");
     while !rest.is_empty() {
         let index = |at: usize| {
             (0..).zip(MASKED).find(|(_, byte)| rest.get(at) == Some(byte)).map(|(index, _)| index)
@@ -54,21 +58,20 @@ pub(super) fn unmask(path: &str) -> Cow<'_, str> {
     let mut original = String::with_capacity(path.len());
     for character in path.chars() {
         let code = u32::from(character);
-        let (other, masked) = (char::from(code.to_le_bytes()[0] & 0x7f), |shift: u32| {
-            char::from(MASKED[(code >> shift) as usize & 3])
-        });
+        let neighbour = char::from(code.to_le_bytes()[0] & 0x7f);
+        let masked = |shift: u32| char::from(MASKED[(code >> shift) as usize & 3]);
         match code {
-            _ if !other.is_ascii_graphic() => original.push(character),
-            BEFORE..AFTER => original.extend([masked(7), other]),
-            AFTER..0x800 => original.extend([other, masked(7)]),
-            AROUND..0xe800 => original.extend([masked(7), other, masked(9)]),
+            _ if !neighbour.is_ascii_graphic() => original.push(character),
+            BEFORE..AFTER => original.extend([masked(7), neighbour]),
+            AFTER..0x800 => original.extend([neighbour, masked(7)]),
+            AROUND..0xe800 => original.extend([masked(7), neighbour, masked(9)]),
             _ => original.push(character),
         }
     }
     original.into()
 }
 
-/// For HTTP/2 members, which cannot be sent these characters as they are.
+/// Percent-encodes the masked characters, which `h2` cannot send to HTTP/2 members unchanged.
 pub(super) fn percent_encode(path: &str) -> String {
     MASKED.iter().fold(path.to_owned(), |path, byte| path.replace(char::from(*byte), &format!("%{byte:02X}")))
 }
@@ -80,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_short_path_survives_with_its_length() {
+    fn short_paths_round_trip_with_same_length() {
         for (length, number) in
             (2..=5).flat_map(|length| (0..6_usize.pow(length)).map(move |number| (length, number)))
         {

@@ -17,13 +17,13 @@ impl Queue {
         self.0.is_empty()
     }
 
-    /// Moves out as much as there is room for.
-    pub(super) fn read(&mut self, room: &mut ReadBuf<'_>) {
+    /// Moves as much data as fits into `buf`.
+    pub(super) fn read(&mut self, buf: &mut ReadBuf<'_>) {
         while let Some(first) = self.0.front_mut()
-            && room.remaining() > 0
+            && buf.remaining() > 0
         {
-            let bytes = first.len().min(room.remaining());
-            room.put_slice(&first[..bytes]);
+            let bytes = first.len().min(buf.remaining());
+            buf.put_slice(&first[..bytes]);
             first.advance(bytes);
             if first.is_empty() {
                 self.0.pop_front();

@@ -7,84 +7,88 @@ use http::{
     response::Parts,
 };
 
-use super::requests::{is_for_both, is_grpc};
+use super::requests::{is_end_to_end, is_grpc};
 
-/// An answer of HTTP/1.1 for a client that speaks HTTP/2.
-///
-/// # Errors
-/// If the `http` crate takes something for malformed that has passed all checks.
-pub(super) fn to_http2(answer: &ResponseHead<'_>, is_websocket: bool) -> Result<Response<()>, http::Error> {
-    let status = match answer.status {
-        // In HTTP/2 it is success that opens a tunnel, and nothing else may look like it.
+/// Converts an HTTP/1.1 response head for an HTTP/2 client. Fails if the `http` crate rejects a value that
+/// the HTTP/1.1 parser accepted.
+pub(super) fn to_http2(response: &ResponseHead<'_>, is_websocket: bool) -> Result<Response<()>, http::Error> {
+    let status = match response.status {
+        // In HTTP/2 any 2xx status opens the tunnel, so only a successful upgrade may produce one.
         101 => 200,
         200..300 if is_websocket => 502,
         status => status,
     };
-    let mut built = Response::new(());
-    *built.status_mut() = StatusCode::from_u16(status)?;
-    let is_passed = |name: &str| is_for_both(name) && !name.eq_ignore_ascii_case("sec-websocket-accept");
-    for (name, value) in answer.headers().filter(|(name, _)| is_passed(name)) {
-        built.headers_mut().append(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_bytes(value)?);
+    let mut converted = Response::new(());
+    *converted.status_mut() = StatusCode::from_u16(status)?;
+    let is_forwarded = |name: &str| is_end_to_end(name) && !name.eq_ignore_ascii_case("sec-websocket-accept");
+    for (name, value) in response.headers().filter(|(name, _)| is_forwarded(name)) {
+        converted
+            .headers_mut()
+            .append(HeaderName::from_bytes(name.as_bytes())?, HeaderValue::from_bytes(value)?);
     }
-    Ok(built)
+    Ok(converted)
 }
 
-/// What the answer to a member's request depends on.
+/// The properties of a request that determine the framing of its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RequestInfo {
     pub(super) is_head: bool,
-    /// The client knows of chunks.
-    pub(super) takes_chunks: bool,
+    /// The client supports chunked encoding.
+    pub(super) accepts_chunked: bool,
 }
 
-/// A member's answer as HTTP/1.1 has it, and where its data ends. `has_data` says that END_STREAM is still to come.
-pub(super) fn to_http1(answer: &Parts, asked: RequestInfo, has_data: bool) -> (Vec<u8>, Framing) {
-    let is_bare =
-        asked.is_head || answer.status.is_informational() || matches!(answer.status.as_u16(), 204 | 304);
-    let length = answer.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let (framing, line) = match length {
-        _ if is_bare => (Framing::Length(0), ""),
-        // Trailers need chunks.
-        Some(length) if !is_grpc(&answer.headers) => (Framing::Length(length), ""),
-        _ if !has_data => (Framing::Length(0), "content-length: 0\r\n"),
-        _ if asked.takes_chunks => (Framing::Chunked, "transfer-encoding: chunked\r\n"),
+/// Serializes a member's response head as HTTP/1.1, and returns it with the body's framing. `has_body` means
+/// that END_STREAM has not been received.
+pub(super) fn to_http1(response: &Parts, request: RequestInfo, has_body: bool) -> (Vec<u8>, Framing) {
+    let is_bodyless = request.is_head
+        || response.status.is_informational()
+        || matches!(response.status.as_u16(), 204 | 304);
+    let length = response.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+    let (framing, framing_header) = match length {
+        _ if is_bodyless => (Framing::Length(0), ""),
+        // gRPC uses trailers, which need chunked encoding.
+        Some(length) if !is_grpc(&response.headers) => (Framing::Length(length), ""),
+        _ if !has_body => (Framing::Length(0), "content-length: 0\r\n"),
+        _ if request.accepts_chunked => (Framing::Chunked, "transfer-encoding: chunked\r\n"),
         _ => (Framing::UntilClose, ""),
     };
-    let reason = answer.status.canonical_reason().unwrap_or_default();
-    let mut text = format!("HTTP/1.1 {} {reason}\r\n", answer.status.as_u16()).into_bytes();
-    let is_framed = !line.is_empty() || framing == Framing::UntilClose;
-    for (name, value) in answer.headers.iter().filter(|(name, _)| !is_framed || **name != CONTENT_LENGTH) {
+    let reason = response.status.canonical_reason().unwrap_or_default();
+    let mut text = format!("HTTP/1.1 {} {reason}\r\n", response.status.as_u16()).into_bytes();
+    let is_reframed = !framing_header.is_empty() || framing == Framing::UntilClose;
+    for (name, value) in response.headers.iter().filter(|(name, _)| !is_reframed || **name != CONTENT_LENGTH)
+    {
         for part in [name.as_str().as_bytes(), b": ", value.as_bytes(), b"\r\n"] {
             text.extend_from_slice(part);
         }
     }
-    text.extend_from_slice(line.as_bytes());
+    text.extend_from_slice(framing_header.as_bytes());
     text.extend_from_slice(b"\r\n");
     (text, framing)
 }
 
-/// What a client of gRPC gets in place of a member's answer, and of this status of HTTP. It has no data, so the status is in its head.
-pub(super) fn failure(http_status: u16, text: &str) -> Response<()> {
-    let mut built = Response::new(());
-    *built.headers_mut() = status(code(http_status), HeaderValue::from_str(text.trim_ascii()).ok());
-    built.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-    built
+/// Builds the trailers-only gRPC response for a proxy error with the given HTTP status.
+pub(super) fn grpc_error(http_status: u16, text: &str) -> Response<()> {
+    let mut response = Response::new(());
+    *response.headers_mut() =
+        grpc_status_headers(grpc_code(http_status), HeaderValue::from_str(text.trim_ascii()).ok());
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    response
 }
 
-/// What ends an answer of gRPC of which the rest is lost.
-pub(super) fn lost() -> HeaderMap {
-    status(UNAVAILABLE, Some(HeaderValue::from_static("The server's response is incomplete.")))
+/// The trailers that end a truncated gRPC response.
+pub(super) fn grpc_truncated_trailers() -> HeaderMap {
+    grpc_status_headers(UNAVAILABLE, Some(HeaderValue::from_static("The server's response is incomplete.")))
 }
 
-fn status(code: u16, message: Option<HeaderValue>) -> HeaderMap {
+fn grpc_status_headers(code: u16, message: Option<HeaderValue>) -> HeaderMap {
     let message = message.map(|message| (HeaderName::from_static("grpc-message"), message));
     [(HeaderName::from_static("grpc-status"), HeaderValue::from(code))].into_iter().chain(message).collect()
 }
 
 const UNAVAILABLE: u16 = 14;
 
-/// The code that clients of gRPC make of a status themselves, as gRPC's `http-grpc-status-mapping.md` says.
-fn code(status: u16) -> u16 {
+/// Maps an HTTP status to a gRPC code as clients do, following gRPC's `http-grpc-status-mapping.md`.
+fn grpc_code(status: u16) -> u16 {
     match status {
         400 | 431 => 13,
         401 => 16,
@@ -101,39 +105,42 @@ mod tests {
 
     use super::*;
 
-    const ASKED: RequestInfo = RequestInfo { is_head: false, takes_chunks: true };
+    const REQUEST: RequestInfo = RequestInfo { is_head: false, accepts_chunked: true };
 
-    fn written(headers: &[(&str, &str)], asked: RequestInfo, has_data: bool) -> (String, Framing) {
-        let mut answer = Response::builder();
+    fn convert(headers: &[(&str, &str)], request: RequestInfo, has_body: bool) -> (String, Framing) {
+        let mut response = Response::builder();
         for (name, value) in headers {
-            answer = answer.header(*name, *value);
+            response = response.header(*name, *value);
         }
-        let (text, framing) = to_http1(&answer.body(()).unwrap().into_parts().0, asked, has_data);
+        let (text, framing) = to_http1(&response.body(()).unwrap().into_parts().0, request, has_body);
         (from_utf8(&text).unwrap().strip_prefix("HTTP/1.1 200 OK\r\n").unwrap().to_owned(), framing)
     }
 
     #[test]
-    fn answer_ends_where_it_did() {
+    fn to_http1_selects_framing() {
         let length = [("content-length", "5")];
         assert_eq!(
-            written(&length, ASKED, true),
+            convert(&length, REQUEST, true),
             ("content-length: 5\r\n\r\n".to_owned(), Framing::Length(5))
         );
-        let head = RequestInfo { is_head: true, ..ASKED };
+        let head = RequestInfo { is_head: true, ..REQUEST };
         assert_eq!(
-            written(&length, head, false),
+            convert(&length, head, false),
             ("content-length: 5\r\n\r\n".to_owned(), Framing::Length(0))
         );
-        assert_eq!(written(&[], ASKED, false), ("content-length: 0\r\n\r\n".to_owned(), Framing::Length(0)));
+        assert_eq!(
+            convert(&[], REQUEST, false),
+            ("content-length: 0\r\n\r\n".to_owned(), Framing::Length(0))
+        );
         let chunked = "transfer-encoding: chunked\r\n\r\n".to_owned();
-        assert_eq!(written(&[], ASKED, true), (chunked, Framing::Chunked));
-        let old = RequestInfo { takes_chunks: false, ..ASKED };
-        assert_eq!(written(&[], old, true), ("\r\n".to_owned(), Framing::UntilClose));
+        assert_eq!(convert(&[], REQUEST, true), (chunked, Framing::Chunked));
+        let http10 = RequestInfo { accepts_chunked: false, ..REQUEST };
+        assert_eq!(convert(&[], http10, true), ("\r\n".to_owned(), Framing::UntilClose));
     }
 
     #[test]
-    fn failure_is_a_status_of_grpc() {
-        let failure = failure(503, "No server is ready to answer.\n");
+    fn proxy_error_becomes_grpc_status() {
+        let failure = grpc_error(503, "No server is ready to answer.\n");
         assert_eq!(
             (failure.status(), &failure.headers()["grpc-status"]),
             (StatusCode::OK, &HeaderValue::from(14))
@@ -143,10 +150,10 @@ mod tests {
 
     #[test]
     fn only_an_upgrade_opens_a_tunnel() {
-        let asked = fiberlb_http::RequestSummary::by("GET").upgrading();
+        let request = fiberlb_http::RequestSummary::for_method("GET").upgrading();
         let status = |text: &[u8]| {
-            let answer = ResponseHead::read(text, 0, asked).unwrap().unwrap();
-            to_http2(&answer, true).unwrap().status().as_u16()
+            let response = ResponseHead::read(text, 0, request).unwrap().unwrap();
+            to_http2(&response, true).unwrap().status().as_u16()
         };
         let switch = b"HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n";
         assert_eq!(status(switch), 200);

@@ -1,4 +1,5 @@
-//! A request to a member over HTTP/2: the rest of the proxy writes it as HTTP/1.1, and reads its answer like that.
+//! Adapts an HTTP/2 stream to a member, so that the proxy writes the request and reads the response as
+//! HTTP/1.1.
 
 use std::{
     io::{self, IoSlice},
@@ -13,83 +14,85 @@ use h2::client::{ResponseFuture, SendRequest};
 use tokio::io::ReadBuf;
 
 use super::{
-    Translated, broken,
+    StreamAdapter,
     incoming::Incoming,
-    invalid,
+    invalid_data,
     outgoing::Outgoing,
     queue::Queue,
     requests,
     responses::{self, RequestInfo},
+    to_io_error,
 };
 
 #[derive(Debug)]
-pub(in crate::proxy) struct Sent {
-    requests: SendRequest<Bytes>,
+pub(in crate::proxy) struct MemberStream {
+    sender: SendRequest<Bytes>,
     queue: Queue,
     stage: Stage,
-    /// There once the head has gone.
+    /// Set once the request head has been sent.
     outgoing: Option<Outgoing>,
-    /// The connection has TLS under it.
-    is_secure: bool,
-    /// Its place in the connection.
-    _place: Rc<()>,
+    is_tls: bool,
+    /// Counts this stream against the connection's limit.
+    _stream_token: Rc<()>,
 }
 
 #[derive(Debug)]
 enum Stage {
-    /// Nothing was asked yet.
+    /// The request has not been sent yet.
     Idle,
     Waiting(ResponseFuture, RequestInfo),
     Data(Incoming),
 }
 
-impl Sent {
-    pub(super) fn new(requests: SendRequest<Bytes>, is_secure: bool, place: Rc<()>) -> Self {
+impl MemberStream {
+    pub(super) fn new(sender: SendRequest<Bytes>, is_tls: bool, stream_token: Rc<()>) -> Self {
         let queue = Queue::default();
-        Self { requests, queue, stage: Stage::Idle, outgoing: None, is_secure, _place: place }
+        Self { sender, queue, stage: Stage::Idle, outgoing: None, is_tls, _stream_token: stream_token }
     }
 
-    /// Sends the head at the beginning of what was written, and returns its length.
-    fn begin(&mut self, written: &[u8]) -> io::Result<usize> {
-        let request = Request::read(written, 0).map_err(unfit)?;
-        let request = request.ok_or_else(|| invalid("incomplete request headers"))?;
-        let head = requests::to_http2(&request, self.is_secure).map_err(unfit)?;
-        let has_ended = request.framing == Framing::Length(0);
-        let (response, stream) = self.requests.send_request(head, has_ended).map_err(broken)?;
+    /// Sends the request head at the start of `bytes`, and returns its length.
+    fn send_head(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let request = Request::read(bytes, 0).map_err(invalid_input)?;
+        let request = request.ok_or_else(|| invalid_data("incomplete request headers"))?;
+        let head = requests::to_http2(&request, self.is_tls).map_err(invalid_input)?;
+        let is_end_stream = request.framing == Framing::Length(0);
+        let (response, stream) = self.sender.send_request(head, is_end_stream).map_err(to_io_error)?;
         self.outgoing = Some(Outgoing::new(stream, request.framing));
-        let asked = RequestInfo {
+        let request_info = RequestInfo {
             is_head: request.method == "HEAD",
-            takes_chunks: request.version == Version::Http11,
+            accepts_chunked: request.version == Version::Http11,
         };
-        self.stage = Stage::Waiting(response, asked);
+        self.stage = Stage::Waiting(response, request_info);
         Ok(request.head_bytes)
     }
 }
 
-/// A request that cannot be sent over HTTP/2, such as one that had just as many headers as there may be. That is not the member's fault.
-fn unfit(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+/// The error for a request that cannot be sent over HTTP/2, such as one that was already at the header limit.
+/// It does not count against the member.
+fn invalid_input(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, error)
 }
 
-impl Translated for Sent {
-    fn poll_read(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+impl StreamAdapter for MemberStream {
+    fn poll_read(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         loop {
             match &mut self.stage {
                 Stage::Idle => return Poll::Pending,
-                Stage::Data(incoming) => return incoming.poll_read(cx, &mut self.queue, room),
+                Stage::Data(incoming) => return incoming.poll_read(cx, &mut self.queue, buf),
                 Stage::Waiting(..) if !self.queue.is_empty() => {
-                    self.queue.read(room);
+                    self.queue.read(buf);
                     return Poll::Ready(Ok(()));
                 }
-                Stage::Waiting(response, asked) => {
-                    let asked = *asked;
+                Stage::Waiting(response, request_info) => {
+                    let request_info = *request_info;
                     if let Poll::Ready(Some(interim)) = response.poll_informational(cx) {
-                        let (head, ()) = interim.map_err(broken)?.into_parts();
-                        self.queue.push(responses::to_http1(&head, asked, false).0);
+                        let (head, ()) = interim.map_err(to_io_error)?.into_parts();
+                        self.queue.push(responses::to_http1(&head, request_info, false).0);
                         continue;
                     }
-                    let (head, stream) = ready!(Pin::new(response).poll(cx)).map_err(broken)?.into_parts();
-                    let (text, framing) = responses::to_http1(&head, asked, !stream.is_end_stream());
+                    let (head, stream) =
+                        ready!(Pin::new(response).poll(cx)).map_err(to_io_error)?.into_parts();
+                    let (text, framing) = responses::to_http1(&head, request_info, !stream.is_end_stream());
                     self.queue.push(text);
                     self.stage = Stage::Data(Incoming::new(stream, framing, None));
                 }
@@ -97,23 +100,23 @@ impl Translated for Sent {
         }
     }
 
-    fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let mut written = Vec::with_capacity(pieces.iter().map(|piece| piece.len()).sum());
-        pieces.iter().for_each(|piece| written.extend_from_slice(piece));
-        let begun = if self.outgoing.is_none() { self.begin(&written)? } else { 0 };
-        let data = &written[begun..];
-        Ok(begun + self.outgoing.as_mut().map_or(Ok(0), |outgoing| outgoing.take(data))?)
+    fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let mut bytes = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
+        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        let head_bytes = if self.outgoing.is_none() { self.send_head(&bytes)? } else { 0 };
+        let data = &bytes[head_bytes..];
+        Ok(head_bytes + self.outgoing.as_mut().map_or(Ok(0), |outgoing| outgoing.write(data))?)
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.outgoing {
-            Some(outgoing) => outgoing.poll_take(cx, data),
+            Some(outgoing) => outgoing.poll_write(cx, data),
             None => Poll::Ready(self.write(&[IoSlice::new(data)])),
         }
     }
 
     fn poll_flush(&mut self, _cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // If the member wants no more, its answer says so.
+        // A reset by the member is reported when the response is read.
         Poll::Ready(Ok(()))
     }
 
@@ -121,6 +124,6 @@ impl Translated for Sent {
         Poll::Ready(self.outgoing.as_mut().map_or(Ok(()), Outgoing::end))
     }
 
-    /// A stream that is dropped before its end is taken back, which is what an error is here.
-    fn break_off(&self) {}
+    /// Does nothing, because dropping an unfinished stream resets it.
+    fn abort(&self) {}
 }

@@ -14,117 +14,121 @@ use tokio::{
 };
 
 use super::{
-    Budget, Trailers,
-    frames::{Frames, Piece, SETTINGS},
-    invalid,
+    Budget, TrailerCounts,
+    frames::{FramePart, FrameScanner, SETTINGS},
+    invalid_data,
     path_filter::PathFilter,
 };
 use crate::proxy::{buffer::Buffer, stream::Stream, timer::Timer, transport::Transport};
 
-/// What a client says before its first frame, by which it is known.
+/// The connection preface, which a client sends before its first frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// How long a client may take to end its side.
+/// How long to wait for the client to close its side.
 const LINGER_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(in crate::proxy) struct Wire {
+pub(in crate::proxy) struct Http2Transport {
     stream: Stream,
-    /// What was read before anybody knew that it is HTTP/2.
-    begun: Buffer,
+    /// Bytes that were read before the protocol was identified as HTTP/2.
+    buffered: Buffer,
     budget: Rc<Budget>,
-    received: Frames,
-    sent: Frames,
-    /// Only for clients.
+    received: FrameScanner,
+    sent: FrameScanner,
+    /// `None` for member connections.
     filter: Option<PathFilter>,
-    /// The type of the first frame that has come.
-    first: Option<u8>,
-    /// They are there if the other side is a client.
-    trailers: Option<Rc<Trailers>>,
-    /// When nobody waits for the other side any more. It is there from our last word on.
-    ending: Option<(Timer, Instant)>,
+    /// The type of the first frame received.
+    first_frame_type: Option<u8>,
+    /// `None` for member connections.
+    trailers: Option<Rc<TrailerCounts>>,
+    /// The timer and deadline of the lingering close. Set once the write side is shut down.
+    linger: Option<(Timer, Instant)>,
 }
 
-impl Wire {
-    /// The connection of a client.
-    pub(in crate::proxy) fn of_client(line: Transport, budget: &Rc<Budget>, trailers: &Rc<Trailers>) -> Self {
-        Self::new(line, budget, Some(Rc::clone(trailers)))
+impl Http2Transport {
+    pub(in crate::proxy) fn for_client(
+        transport: Transport,
+        budget: &Rc<Budget>,
+        trailers: &Rc<TrailerCounts>,
+    ) -> Self {
+        Self::new(transport, budget, Some(Rc::clone(trailers)))
     }
 
-    /// A connection to a member.
-    pub(super) fn to_member(line: Transport, budget: &Rc<Budget>) -> Self {
-        Self::new(line, budget, None)
+    pub(super) fn for_member(transport: Transport, budget: &Rc<Budget>) -> Self {
+        Self::new(transport, budget, None)
     }
 
-    fn new(line: Transport, budget: &Rc<Budget>, trailers: Option<Rc<Trailers>>) -> Self {
-        let is_served = trailers.is_some();
-        let (stream, begun) = line.into_parts();
-        let preface = |is_there: bool| Frames::behind(if is_there { PREFACE.len() } else { 0 });
-        let (received, sent) = (preface(is_served), preface(!is_served));
+    fn new(transport: Transport, budget: &Rc<Budget>, trailers: Option<Rc<TrailerCounts>>) -> Self {
+        let is_client = trailers.is_some();
+        let (stream, buffered) = transport.into_parts();
+        let scanner =
+            |has_preface: bool| FrameScanner::after_preface(if has_preface { PREFACE.len() } else { 0 });
+        let received = scanner(is_client);
+        let sent = scanner(!is_client);
         Self {
             stream,
-            begun,
+            buffered,
             budget: Rc::clone(budget),
             received,
             sent,
-            filter: is_served.then(|| PathFilter::after_preface(PREFACE.len())),
-            first: None,
+            filter: is_client.then(|| PathFilter::after_preface(PREFACE.len())),
+            first_frame_type: None,
             trailers,
-            ending: None,
+            linger: None,
         }
     }
 
-    /// Whether these bytes begin a connection of HTTP/2 (RFC 9113 §3.4); `None` if there are too few to say.
-    pub(in crate::proxy) fn is_begun_by(bytes: &[u8]) -> Option<bool> {
-        // The rest is for the library to compare. No request of HTTP/1.1 begins like this.
-        let first = &PREFACE[..b"PRI * HTTP/2.0".len()];
-        match bytes.len() < first.len() {
-            true if first.starts_with(bytes) => None,
-            _ => Some(bytes.starts_with(first)),
+    /// Whether `bytes` start with the HTTP/2 preface (RFC 9113 §3.4). `None` if more bytes are needed.
+    pub(in crate::proxy) fn starts_with_preface(bytes: &[u8]) -> Option<bool> {
+        // The first line rules out HTTP/1.1, and `h2` checks the rest.
+        let first_line = &PREFACE[..b"PRI * HTTP/2.0".len()];
+        match bytes.len() < first_line.len() {
+            true if first_line.starts_with(bytes) => None,
+            _ => Some(bytes.starts_with(first_line)),
         }
     }
 
-    /// # Errors
-    /// If the other side has not begun with its settings (RFC 9113 §3.4). The library would let that pass.
+    /// Feeds received frames to the budget and the trailer counts. Fails if the first frame is not SETTINGS
+    /// (RFC 9113 §3.4), which `h2` does not check.
     fn count_received(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.received.follow(bytes, |piece| {
-            if let Piece::Head(frame) = piece {
-                self.first.get_or_insert(frame.kind);
-                self.budget.received(frame);
+        self.received.scan(bytes, |piece| {
+            if let FramePart::Head(frame) = piece {
+                self.first_frame_type.get_or_insert(frame.kind);
+                self.budget.record_received(frame);
             }
             if let Some(trailers) = &self.trailers {
-                trailers.follow(piece);
+                trailers.observe(piece);
             }
         });
-        match self.first {
+        match self.first_frame_type {
             None | Some(SETTINGS) => Ok(()),
-            Some(_) => Err(invalid("the first frame of HTTP/2 is not SETTINGS")),
+            Some(_) => Err(invalid_data("the first frame of HTTP/2 is not SETTINGS")),
         }
     }
 
-    fn poll_unfiltered(&mut self, cx: &mut Context<'_>, room: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.budget.is_spent() {
-            // Whoever polls looks at that, and ends the connection.
+    fn poll_unfiltered(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.budget.is_exhausted() {
+            // No waker is needed: the polling task checks the budget and closes the connection.
             return Poll::Pending;
         }
-        let before = room.filled().len();
-        if self.begun.is_empty() {
-            ready!(Pin::new(&mut self.stream).poll_read(cx, room))?;
+        let start = buf.filled().len();
+        if self.buffered.is_empty() {
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
         } else {
-            let bytes = self.begun.bytes().len().min(room.remaining());
-            room.put_slice(&self.begun.bytes()[..bytes]);
-            self.begun.consume(bytes);
-            self.begun.rest();
+            let bytes = self.buffered.bytes().len().min(buf.remaining());
+            buf.put_slice(&self.buffered.bytes()[..bytes]);
+            self.buffered.consume(bytes);
+            self.buffered.release_if_empty();
         }
-        Poll::Ready(self.count_received(&room.filled()[before..]))
+        Poll::Ready(self.count_received(&buf.filled()[start..]))
     }
 
-    fn count_sent(&mut self, pieces: &[IoSlice<'_>], mut bytes: usize) {
-        for piece in pieces {
+    fn count_sent(&mut self, slices: &[IoSlice<'_>], mut bytes: usize) {
+        for piece in slices {
             let part = &piece[..piece.len().min(bytes)];
-            self.sent.follow(part, |piece| {
-                if let Piece::Head(frame) = piece {
-                    self.budget.sent(frame);
+            self.sent.scan(part, |piece| {
+                if let FramePart::Head(frame) = piece {
+                    self.budget.record_sent(frame);
                 }
             });
             bytes -= part.len();
@@ -132,26 +136,27 @@ impl Wire {
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for Http2Transport {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, before) = (self.get_mut(), buffer.filled().len());
+        let this = self.get_mut();
+        let start = buffer.filled().len();
         while !this.filter.as_mut().is_some_and(|filter| filter.read(buffer)) {
             ready!(this.poll_unfiltered(cx, buffer))?;
-            let read = &buffer.filled()[before..];
-            if read.is_empty() || this.filter.as_mut().is_none_or(|filter| filter.passes(read)) {
+            let read = &buffer.filled()[start..];
+            if read.is_empty() || this.filter.as_mut().is_none_or(|filter| filter.feed(read)) {
                 break;
             }
-            buffer.set_filled(before);
+            buffer.set_filled(start);
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for Http2Transport {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(data)])
     }
@@ -159,15 +164,15 @@ impl AsyncWrite for Wire {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
-        let bytes = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, pieces))?;
-        this.count_sent(pieces, bytes);
+        let bytes = ready!(Pin::new(&mut this.stream).poll_write_vectored(cx, slices))?;
+        this.count_sent(slices, bytes);
         Poll::Ready(Ok(bytes))
     }
 
-    /// So that a frame goes with its head.
+    /// Lets `h2` write a frame's header and payload in one call.
     fn is_write_vectored(&self) -> bool {
         true
     }
@@ -176,20 +181,20 @@ impl AsyncWrite for Wire {
         Pin::new(&mut self.get_mut().stream).poll_flush(cx)
     }
 
-    /// Ends when the client has ended as well, or does not do so in time. If we closed the socket while something is still coming, it could lose
-    /// the end of an answer.
+    /// Shuts down the write side, then drains a client's data until EOF or a timeout. Closing with unread
+    /// data could make the client lose the end of a response.
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        if this.ending.is_none() {
+        if this.linger.is_none() {
             ready!(Pin::new(&mut this.stream).poll_shutdown(cx))?;
         }
-        let until = Instant::now() + LINGER_TIME;
-        let (alarm, until) = this.ending.get_or_insert_with(|| (Timer::new(until), until));
-        let mut ignored = [0; 1_024];
-        while this.trailers.is_some() && alarm.poll(*until, cx).is_pending() {
-            let mut room = ReadBuf::new(&mut ignored);
-            ready!(Pin::new(&mut this.stream).poll_read(cx, &mut room))?;
-            if room.filled().is_empty() {
+        let deadline = Instant::now() + LINGER_TIME;
+        let (timer, deadline) = this.linger.get_or_insert_with(|| (Timer::new(deadline), deadline));
+        let mut scratch = [0; 1_024];
+        while this.trailers.is_some() && timer.poll(*deadline, cx).is_pending() {
+            let mut buf = ReadBuf::new(&mut scratch);
+            ready!(Pin::new(&mut this.stream).poll_read(cx, &mut buf))?;
+            if buf.filled().is_empty() {
                 break;
             }
         }
@@ -202,11 +207,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn http2_is_known_by_its_first_line() {
-        assert_eq!(Wire::is_begun_by(b"PRI * HTTP/2"), None);
-        assert_eq!(Wire::is_begun_by(PREFACE), Some(true));
+    fn preface_is_detected_by_first_line() {
+        assert_eq!(Http2Transport::starts_with_preface(b"PRI * HTTP/2"), None);
+        assert_eq!(Http2Transport::starts_with_preface(PREFACE), Some(true));
         for other in ["POST / HTTP/1.1\r\n", "PRI * HTTP/1.1\r\n", "PR / "] {
-            assert_eq!(Wire::is_begun_by(other.as_bytes()), Some(false), "{other}");
+            assert_eq!(Http2Transport::starts_with_preface(other.as_bytes()), Some(false), "{other}");
         }
     }
 }

@@ -2,118 +2,124 @@
 
 use std::{future::poll_fn, io, iter, mem::MaybeUninit, pin::pin, task::Poll};
 
-use fiberlb_balance::Work;
+use fiberlb_balance::LoadGuard;
 use socket2::SockRef;
 use tokio::{net::TcpStream, time::Instant};
 
 use crate::{
     access_log::Recorder,
     plan::Target,
-    proxy::{Failure, WorkerContext, connect::meet, frontend::Route, timer::Timer, transport::Transport},
-    proxy_protocol::{self, Ends},
+    proxy::{
+        Failure, WorkerContext, connect::establish_transport, frontend::Route, timer::Timer,
+        transport::Transport,
+    },
+    proxy_protocol::{self, AddressPair},
 };
 
-/// Members that are tried before the client is given up.
-const TRIES_MAX: usize = 4;
+/// The maximum number of members tried for one connection.
+const ATTEMPTS_MAX: usize = 4;
 
-/// A connection to a member.
 #[derive(Debug)]
-pub(super) enum Connected {
+pub(super) enum MemberConnection {
     Plain(TcpStream),
-    /// With TLS over it.
-    Secure(Transport),
+    Tls(Transport),
 }
 
-/// Connects to a member. Nothing of what the client has said is taken before, so that another member can have it whole.
-pub(super) async fn reach(
+/// Connects to a member, failing over to others. No client data is consumed until then, so a retry loses
+/// nothing.
+pub(super) async fn connect_with_retries(
     client: &TcpStream,
-    ends: Ends,
+    addresses: AddressPair,
     log: &Recorder,
     route: &Route,
     worker: &WorkerContext,
-    alarm: &mut Timer,
-) -> Result<(Connected, Work<Target>), Failure> {
-    route.retries.earn();
-    let session = route.session(ends.client, iter::empty());
+    timer: &mut Timer,
+) -> Result<(MemberConnection, LoadGuard<Target>), Failure> {
+    route.retries.deposit();
+    let session = route.session(addresses.client, iter::empty());
     let mut tried = Vec::new();
-    let mut member = route.choose(ends.client, session, &tried).ok_or(Failure::NoMember)?;
+    let mut member = route.select_member(addresses.client, session, &tried).ok_or(Failure::NoMember)?;
     loop {
-        let began = Instant::now();
-        log.member(member.target.address);
-        let failure = match connect(client, ends, &member.target, route, worker, alarm).await {
-            Ok(reached) => {
-                member.stats.record_latency(began.elapsed());
+        let started_at = Instant::now();
+        log.set_member(member.target.address);
+        let failure = match connect(client, addresses, &member.target, route, worker, timer).await {
+            Ok(connection) => {
+                member.stats.record_latency(started_at.elapsed());
                 if let Some(pool) = &route.listener.pool {
                     pool.members.answered(&member);
                 }
-                return Ok((reached, member));
+                return Ok((connection, member));
             }
             Err(failure) => failure,
         };
-        if !failure.is_members() {
+        if !failure.is_member_fault() {
             return Err(failure);
         }
-        worker.blame(route, &member, &failure);
+        worker.record_member_failure(route, &member, &failure);
         tried.push(member.id);
-        if tried.len() == TRIES_MAX {
+        if tried.len() == ATTEMPTS_MAX {
             return Err(failure);
         }
-        // Where there is nobody else, nothing is used up that others may repeat.
-        let other = route.choose(ends.client, session, &tried).filter(|_member| route.retries.spend());
-        let Some(other) = other else { return Err(failure) };
+        // Spend retry budget only if another member is available.
+        let replacement = route
+            .select_member(addresses.client, session, &tried)
+            .filter(|_member| route.retries.try_withdraw());
+        let Some(replacement) = replacement else { return Err(failure) };
         route.counters.retries.add(1);
-        member = other;
+        member = replacement;
     }
 }
 
 async fn connect(
     client: &TcpStream,
-    ends: Ends,
+    addresses: AddressPair,
     target: &Target,
     route: &Route,
     worker: &WorkerContext,
-    alarm: &mut Timer,
-) -> Result<Connected, Failure> {
-    let header = target.proxy.map(|version| proxy_protocol::header(version, ends));
-    let sends_at_once = header.is_some() || target.tls.is_some() || has_said_something(client);
-    let until = Instant::now() + route.listener.member_connect_timeout;
-    let stream = in_time(dial(target, sends_at_once), until, alarm).await?;
+    timer: &mut Timer,
+) -> Result<MemberConnection, Failure> {
+    let header = target.proxy.map(|version| proxy_protocol::header(version, addresses));
+    let sends_immediately = header.is_some() || target.tls.is_some() || has_pending_data(client);
+    let deadline = Instant::now() + route.listener.member_connect_timeout;
+    let stream = with_deadline(dial(target, sends_immediately), deadline, timer).await?;
     if let Some(header) = header {
-        // A new connection has room for much more.
-        let written = stream.try_write(&header).map_err(Failure::of_connecting)?;
+        // The header fits easily in a new socket's send buffer.
+        let written = stream.try_write(&header).map_err(Failure::from_connect_error)?;
         if written < header.len() {
-            return Err(Failure::of_connecting(io::ErrorKind::WriteZero.into()));
+            return Err(Failure::from_connect_error(io::ErrorKind::WriteZero.into()));
         }
     }
     match &target.tls {
-        None => Ok(Connected::Plain(stream)),
-        Some(_) => in_time(meet(stream, target, &worker.buffers), until, alarm).await.map(Connected::Secure),
+        None => Ok(MemberConnection::Plain(stream)),
+        Some(_) => with_deadline(establish_transport(stream, target, &worker.buffers), deadline, timer)
+            .await
+            .map(MemberConnection::Tls),
     }
 }
 
-/// What comes of a step towards a member, if it ends by then.
-async fn in_time<T>(
+/// Runs one step of connecting to a member, failing if `deadline` passes.
+async fn with_deadline<T>(
     step: impl Future<Output = io::Result<T>>,
-    until: Instant,
-    alarm: &mut Timer,
+    deadline: Instant,
+    timer: &mut Timer,
 ) -> Result<T, Failure> {
     let mut step = pin!(step);
     poll_fn(|cx| match step.as_mut().poll(cx) {
-        Poll::Ready(ended) => Poll::Ready(ended.map_err(Failure::of_connecting)),
-        Poll::Pending => alarm.poll(until, cx).map(|()| Err(Failure::ConnectionSlow)),
+        Poll::Ready(result) => Poll::Ready(result.map_err(Failure::from_connect_error)),
+        Poll::Pending => timer.poll(deadline, cx).map(|()| Err(Failure::ConnectTimeout)),
     })
     .await
 }
 
-fn has_said_something(client: &TcpStream) -> bool {
+fn has_pending_data(client: &TcpStream) -> bool {
     SockRef::from(client).peek(&mut [MaybeUninit::uninit()]).is_ok_and(|bytes| bytes > 0)
 }
 
-async fn dial(target: &Target, sends_at_once: bool) -> io::Result<TcpStream> {
+async fn dial(target: &Target, sends_immediately: bool) -> io::Result<TcpStream> {
     let socket = crate::dial::tcp(target.address, target.interface)?;
     socket.set_nodelay(true)?;
-    if sends_at_once {
-        // The last packet of the handshake goes along with the data.
+    if sends_immediately {
+        // Piggyback the handshake's final ACK on the first data.
         SockRef::from(&socket).set_tcp_quickack(false)?;
     }
     socket.connect(target.address).await

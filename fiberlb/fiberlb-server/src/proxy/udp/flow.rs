@@ -1,11 +1,11 @@
-//! One flow: a client and its member.
+//! A UDP flow between one client and one member.
 
 use std::{cell::Cell, io, os::fd::AsFd as _, rc::Rc};
 
-use fiberlb_balance::Work;
+use fiberlb_balance::LoadGuard;
 use tokio::{io::Interest, net::UdpSocket, task::coop::consume_budget, time::Instant};
 
-use super::address::Path;
+use super::address::FlowKey;
 use crate::{
     plan::Target,
     proxy::{Failure, WorkerContext, frontend::Route},
@@ -13,35 +13,35 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct Flow {
-    path: Path,
-    pub(super) member: Work<Target>,
+    key: FlowKey,
+    pub(super) member: LoadGuard<Target>,
     /// Connected to the member.
     pub(super) socket: UdpSocket,
-    /// When the last datagram has passed, either way.
-    pub(super) used: Cell<Instant>,
-    /// The member refuses what it gets. The client's next datagram begins a new flow.
-    pub(super) is_over: Cell<bool>,
+    /// When a datagram was last forwarded in either direction.
+    pub(super) last_used: Cell<Instant>,
+    /// The member socket has failed. The client's next datagram opens a new flow.
+    pub(super) has_failed: Cell<bool>,
 }
 
 impl Flow {
-    pub(super) fn new(path: Path, member: Work<Target>, socket: UdpSocket) -> Self {
-        Self { path, member, socket, used: Cell::new(Instant::now()), is_over: Cell::new(false) }
+    pub(super) fn new(key: FlowKey, member: LoadGuard<Target>, socket: UdpSocket) -> Self {
+        Self { key, member, socket, last_used: Cell::new(Instant::now()), has_failed: Cell::new(false) }
     }
 
-    /// Passes back what the member answers. `clients` is the listener's socket.
-    pub(super) async fn answer(
+    /// Forwards the member's replies to the client until the flow fails.
+    pub(super) async fn forward_replies(
         self: Rc<Self>,
-        clients: Rc<UdpSocket>,
+        listener_socket: Rc<UdpSocket>,
         route: Rc<Route>,
         worker: Rc<WorkerContext>,
     ) {
-        // A refusal is an error, with nothing to read.
-        while !self.is_over.get()
+        // An ICMP error sets the error readiness without making the socket readable.
+        while !self.has_failed.get()
             && let Ok(ready) = self.socket.ready(Interest::READABLE | Interest::ERROR).await
         {
-            // Tokio tries things for one interest at a time.
+            // `try_io` supports only one interest at a time.
             let interest = if ready.is_error() { Interest::ERROR } else { Interest::READABLE };
-            match self.pass_back(interest, &clients, &route, &worker) {
+            match self.forward_reply_batch(interest, &listener_socket, &route, &worker) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.fail(error, &route, &worker),
                 _ => {}
             }
@@ -49,30 +49,31 @@ impl Flow {
         }
     }
 
-    fn pass_back(
+    fn forward_reply_batch(
         &self,
         interest: Interest,
-        clients: &UdpSocket,
+        listener_socket: &UdpSocket,
         route: &Route,
         worker: &WorkerContext,
     ) -> io::Result<()> {
         let mut batch = worker.batch.borrow_mut();
         let count = self.socket.try_io(interest, || batch.receive(self.socket.as_fd()))?;
-        self.used.set(Instant::now());
+        self.last_used.set(Instant::now());
         if let Some(pool) = &route.listener.pool {
             pool.members.answered(&self.member);
         }
-        route.counters.sent_bytes.add(batch.send(clients.as_fd(), 0..count, Some(self.path))?);
+        let sent_bytes = batch.send(listener_socket.as_fd(), 0..count, Some(self.key))?;
+        route.counters.sent_bytes.add(sent_bytes);
         Ok(())
     }
 
-    /// The member has refused something.
+    /// Marks the flow as failed. Only its first error is recorded.
     pub(super) fn fail(&self, error: io::Error, route: &Route, worker: &WorkerContext) {
-        if !self.is_over.replace(true) {
-            let failure = Failure::of_member(error);
-            route.counters.failed(&failure);
-            if failure.is_members() {
-                worker.blame(route, &self.member, &failure);
+        if !self.has_failed.replace(true) {
+            let failure = Failure::from_member_error(error);
+            route.counters.record_failure(&failure);
+            if failure.is_member_fault() {
+                worker.record_member_failure(route, &self.member, &failure);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! The UDP flow table and its expiry. Pure: time is an argument.
 //!
-//! To use a flow costs nothing here. It is looked at when it could have ended since the last look, so an end is noticed in time, and a flow
-//! that is busy is looked at once for each time that it may be silent.
+//! Using a flow does not update the table. Each flow is checked at its earliest possible expiry, and
+//! rescheduled if it has been used since. Flows therefore expire on time, and a busy flow costs one check per
+//! idle timeout.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -10,80 +11,79 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::address::Path;
+use super::address::FlowKey;
 
-/// Something that knows when it was used last.
-pub(super) trait Used {
+/// An entry that tracks when it was last used.
+pub(super) trait LastUsed {
     fn used_at(&self) -> Instant;
 }
 
 #[derive(Debug)]
 pub(super) struct Table<T> {
-    /// Each with the time at which it is looked at.
-    flows: HashMap<Path, (Instant, T)>,
-    agenda: BTreeSet<(Instant, Path)>,
+    /// Each flow with the time of its next expiry check.
+    flows: HashMap<FlowKey, (Instant, T)>,
+    expiry_queue: BTreeSet<(Instant, FlowKey)>,
 }
 
 impl<T> Default for Table<T> {
     fn default() -> Self {
-        Self { flows: HashMap::new(), agenda: BTreeSet::new() }
+        Self { flows: HashMap::new(), expiry_queue: BTreeSet::new() }
     }
 }
 
-impl<T: Used> Table<T> {
+impl<T: LastUsed> Table<T> {
     pub(super) fn len(&self) -> usize {
         self.flows.len()
     }
 
-    pub(super) fn get(&self, path: &Path) -> Option<&T> {
-        self.flows.get(path).map(|(_, flow)| flow)
+    pub(super) fn get(&self, key: &FlowKey) -> Option<&T> {
+        self.flows.get(key).map(|(_, flow)| flow)
     }
 
-    /// Puts in a flow, in place of the one that there may be. It may be silent for as long as `patience` says.
-    pub(super) fn put(&mut self, path: Path, flow: T, patience: Duration) {
-        let look_at = flow.used_at() + patience;
-        self.remove(&path);
-        self.flows.insert(path, (look_at, flow));
-        self.agenda.insert((look_at, path));
+    /// Inserts or replaces a flow.
+    pub(super) fn put(&mut self, key: FlowKey, flow: T, idle_timeout: Duration) {
+        let check_at = flow.used_at() + idle_timeout;
+        self.remove(&key);
+        self.flows.insert(key, (check_at, flow));
+        self.expiry_queue.insert((check_at, key));
     }
 
-    /// Takes out a flow.
-    pub(super) fn remove(&mut self, path: &Path) {
-        if let Some((planned, _)) = self.flows.remove(path) {
-            self.agenda.remove(&(planned, *path));
+    pub(super) fn remove(&mut self, key: &FlowKey) {
+        if let Some((check_at, _)) = self.flows.remove(key) {
+            self.expiry_queue.remove(&(check_at, *key));
         }
     }
 
-    /// When [`sweep`](Self::sweep) may find something.
-    pub(super) fn due(&self) -> Option<Instant> {
-        self.agenda.first().map(|(at, _)| *at)
+    /// The earliest time at which [`sweep`](Self::sweep) may have work.
+    pub(super) fn next_check(&self) -> Option<Instant> {
+        self.expiry_queue.first().map(|(at, _)| *at)
     }
 
-    /// Takes out the flows that were silent for so long.
-    pub(super) fn sweep(&mut self, now: Instant, patience: Duration) {
-        while self.due().is_some_and(|at| at <= now) {
-            self.look(|ends_at| ends_at <= now, patience);
+    /// Removes the flows that have been idle for `idle_timeout`.
+    pub(super) fn sweep(&mut self, now: Instant, idle_timeout: Duration) {
+        while self.next_check().is_some_and(|at| at <= now) {
+            self.expire_or_reschedule(|expires_at| expires_at <= now, idle_timeout);
         }
     }
 
-    /// Takes out the flow that was silent for the longest.
-    pub(super) fn evict(&mut self, patience: Duration) {
-        let before = self.len();
-        while let Some(planned) = self.due().filter(|_| self.len() == before) {
-            self.look(|ends_at| ends_at <= planned, patience);
+    /// Removes the least recently used flow.
+    pub(super) fn evict(&mut self, idle_timeout: Duration) {
+        let initial_len = self.len();
+        while let Some(check_at) = self.next_check().filter(|_| self.len() == initial_len) {
+            self.expire_or_reschedule(|expires_at| expires_at <= check_at, idle_timeout);
         }
     }
 
-    /// Looks at the flow that is on the agenda first: it ends, or is looked at again when it would.
-    fn look(&mut self, is_over: impl Fn(Instant) -> bool, patience: Duration) {
-        let Some((_, path)) = self.agenda.pop_first() else { return };
-        let Some((planned, flow)) = self.flows.get_mut(&path) else { return };
-        let ends_at = flow.used_at() + patience;
-        if is_over(ends_at) {
-            self.flows.remove(&path);
+    /// Removes the first flow of the queue if it has expired, and otherwise reschedules it.
+    fn expire_or_reschedule(&mut self, is_expired: impl Fn(Instant) -> bool, idle_timeout: Duration) {
+        let Some((_, key)) = self.expiry_queue.pop_first() else { return };
+        let Some((check_at, flow)) = self.flows.get_mut(&key) else { return };
+        let expires_at = flow.used_at() + idle_timeout;
+        if is_expired(expires_at) {
+            self.flows.remove(&key);
         } else {
-            *planned = ends_at;
-            self.agenda.insert((ends_at, path));
+            *check_at = expires_at;
+            self.expiry_queue.insert((expires_at, key));
         }
     }
 }
@@ -98,53 +98,60 @@ mod tests {
 
     type Flow = Rc<Cell<Instant>>;
 
-    impl Used for Flow {
+    impl LastUsed for Flow {
         fn used_at(&self) -> Instant {
             self.get()
         }
     }
 
-    fn path(port: u16) -> Path {
-        Path { client: ([192, 0, 2, 7], port).into(), server: None }
+    fn flow_key(port: u16) -> FlowKey {
+        FlowKey { client: ([192, 0, 2, 7], port).into(), server: None }
     }
 
-    /// Beside a map through which everything is searched.
+    /// Compares the table with a model that scans all flows.
     #[test]
-    fn flows_end_in_time_and_the_most_silent_one_makes_room() {
-        let (began, patience) = (Instant::now(), Duration::from_secs(10));
+    fn expiry_and_lru_eviction_match_model() {
+        let start = Instant::now();
+        let idle_timeout = Duration::from_secs(10);
         for seed in 0..200 {
             let mut random = StdRng::seed_from_u64(seed);
-            let (mut table, mut expected) = (Table::<Flow>::default(), BTreeMap::<u16, Flow>::new());
-            let mut now = began;
+            let mut table = Table::<Flow>::default();
+            let mut expected = BTreeMap::<u16, Flow>::new();
+            let mut now = start;
             for _ in 0..300 {
-                // No two uses are at the same time, so it is certain who was silent for the longest.
+                // Timestamps are unique, so the least recently used flow is unambiguous.
                 now += Duration::from_millis(random.random_range(1..1_500));
                 let port = random.random_range(0..12);
                 match random.random_range(0..8) {
                     0 => {
-                        let silent =
-                            expected.iter().min_by_key(|(_, used)| used.get()).map(|(port, _)| *port);
-                        expected.retain(|port, _| Some(*port) != silent);
-                        table.evict(patience);
+                        let oldest = expected
+                            .iter()
+                            .min_by_key(|(_, last_used)| last_used.get())
+                            .map(|(port, _)| *port);
+                        expected.retain(|port, _| Some(*port) != oldest);
+                        table.evict(idle_timeout);
                     }
                     1 => {
-                        table.sweep(now, patience);
-                        expected.retain(|_, used| used.get() + patience > now);
+                        table.sweep(now, idle_timeout);
+                        expected.retain(|_, last_used| last_used.get() + idle_timeout > now);
                     }
-                    _ => match table.get(&path(port)) {
-                        Some(used) => used.set(now),
+                    _ => match table.get(&flow_key(port)) {
+                        Some(last_used) => last_used.set(now),
                         None => {
-                            let used = Rc::new(Cell::new(now));
-                            expected.insert(port, Rc::clone(&used));
-                            table.put(path(port), used, patience);
+                            let last_used = Rc::new(Cell::new(now));
+                            expected.insert(port, Rc::clone(&last_used));
+                            table.put(flow_key(port), last_used, idle_timeout);
                         }
                     },
                 }
-                let is_there = |port: u16| table.get(&path(port)).is_some();
-                assert!((0..12).all(|port| is_there(port) == expected.contains_key(&port)), "seed {seed}");
-                assert!((table.len(), table.agenda.len()) == (expected.len(), expected.len()), "seed {seed}");
-                let first_end = expected.values().map(|used| used.get() + patience).min();
-                assert!(table.due() <= first_end, "seed {seed}: an end would be missed");
+                let is_present = |port: u16| table.get(&flow_key(port)).is_some();
+                assert!((0..12).all(|port| is_present(port) == expected.contains_key(&port)), "seed {seed}");
+                assert!(
+                    (table.len(), table.expiry_queue.len()) == (expected.len(), expected.len()),
+                    "seed {seed}"
+                );
+                let first_expiry = expected.values().map(|last_used| last_used.get() + idle_timeout).min();
+                assert!(table.next_check() <= first_expiry, "seed {seed}: an expiry would be missed");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Sessions for tests, as rustls itself writes them into tickets.
+//! Real rustls session encodings for tests.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,18 +11,18 @@ use rustls::{
 
 use crate::{
     certificates::{
-        examples::{ca, signed, trusted, web},
+        examples::{ca, self_signed, signed, trust_record},
         read_chain,
     },
     metadata::tls::Authentication,
-    tls::{Anybody, Trusted, verifiers},
+    tls::{NoVerifier, TrustStore, verifiers},
 };
 
-/// Remembers a session, and makes no ticket of it.
+/// A ticketer that captures the encoded session instead of issuing a ticket.
 #[derive(Debug, Default)]
-struct Witness(Mutex<Vec<u8>>);
+struct SessionRecorder(Mutex<Vec<u8>>);
 
-impl ProducesTickets for Witness {
+impl ProducesTickets for SessionRecorder {
     fn enabled(&self) -> bool {
         true
     }
@@ -31,8 +31,8 @@ impl ProducesTickets for Witness {
         60
     }
 
-    fn encrypt(&self, plain: &[u8]) -> Option<Vec<u8>> {
-        *self.0.lock().unwrap() = plain.to_vec();
+    fn encrypt(&self, plaintext: &[u8]) -> Option<Vec<u8>> {
+        *self.0.lock().unwrap() = plaintext.to_vec();
         None
     }
 
@@ -41,43 +41,46 @@ impl ProducesTickets for Witness {
     }
 }
 
-/// The session of a client that has shown a certificate, and that certificate.
+/// Runs a handshake with a client certificate. Returns the encoded session and that certificate.
 pub(super) fn session(version: &'static SupportedProtocolVersion) -> (Vec<u8>, CertificateDer<'static>) {
-    let (root, (host, host_key)) = (ca("Root", None), web(&["a.example"]));
-    let (own, own_key) = signed(&root, "ada", 1);
+    let root = ca("Root", None);
+    let (server_chain, server_key) = self_signed(&["a.example"]);
+    let (client_chain, client_key) = signed(&root, "ada", 1);
     let key = |pem: &str| PrivateKeyDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let (provider, witness) = (Arc::new(default_provider()), Arc::new(Witness::default()));
+    let provider = Arc::new(default_provider());
+    let recorder = Arc::new(SessionRecorder::default());
 
-    let believed = Some(Arc::new(trusted(root.pem(), String::new())));
-    let believed = Trusted { ca: believed, ..Trusted::default() };
-    let verifier = verifiers::of_clients(Authentication::Mandatory, &believed).unwrap();
+    let ca_record = Some(Arc::new(trust_record(root.pem(), String::new())));
+    let trust_store = TrustStore { ca: ca_record, ..TrustStore::default() };
+    let verifier = verifiers::client_verifier(Authentication::Mandatory, &trust_store).unwrap();
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let server = server.with_protocol_versions(&[version]).unwrap().with_client_cert_verifier(verifier);
-    let mut server = server.with_single_cert(read_chain(&host), key(&host_key)).unwrap();
-    server.ticketer = witness.clone();
+    let mut server = server.with_single_cert(read_chain(&server_chain), key(&server_key)).unwrap();
+    server.ticketer = recorder.clone();
 
     let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
-    let client = client.dangerous().with_custom_certificate_verifier(Arc::new(Anybody));
-    let client = client.with_client_auth_cert(read_chain(&own), key(&own_key)).unwrap();
+    let client = client.dangerous().with_custom_certificate_verifier(Arc::new(NoVerifier));
+    let client = client.with_client_auth_cert(read_chain(&client_chain), key(&client_key)).unwrap();
 
     let client = ClientConnection::new(Arc::new(client), "a.example".try_into().unwrap()).unwrap();
     let server = ServerConnection::new(Arc::new(server)).unwrap();
-    let (mut client, mut server) = (Connection::from(client), Connection::from(server));
+    let mut client = Connection::from(client);
+    let mut server = Connection::from(server);
     for _ in 0..2 {
-        pass(&mut client, &mut server);
-        pass(&mut server, &mut client);
+        transfer(&mut client, &mut server);
+        transfer(&mut server, &mut client);
     }
-    let plain = witness.0.lock().unwrap().clone();
-    (plain, read_chain(&own).remove(0))
+    let plaintext = recorder.0.lock().unwrap().clone();
+    (plaintext, read_chain(&client_chain).remove(0))
 }
 
-/// Has one side hear all that the other one has to say.
-fn pass(from: &mut Connection, to: &mut Connection) {
-    let mut said = Vec::new();
+/// Delivers all pending TLS records from one connection to the other.
+fn transfer(from: &mut Connection, to: &mut Connection) {
+    let mut bytes = Vec::new();
     while from.wants_write() {
-        from.write_tls(&mut said).unwrap();
+        from.write_tls(&mut bytes).unwrap();
     }
-    let mut rest = &said[..];
+    let mut rest = &bytes[..];
     while !rest.is_empty() {
         to.read_tls(&mut rest).unwrap();
         to.process_new_packets().unwrap();

@@ -1,56 +1,63 @@
-//! Tickets of one machine at another one, and where they do not belong.
+//! Tests of which nodes and listeners accept a ticket.
 
 use rustls::version::{TLS12, TLS13};
 
 use super::{examples::session, *};
-use crate::certificates::examples::{trusted, vault};
+use crate::certificates::examples::{trust_record, vault};
 
-/// The tickets of a listener that believes this CA, but for whom this list names.
+/// The ticketer of a listener with the given CA and CRL.
 fn tickets(vault: &Vault, listener: Uuid, authentication: Authentication, [ca, crl]: [&str; 2]) -> Tickets {
-    let (ca, crl) = (trusted(ca.to_owned(), String::new()), trusted(String::new(), crl.to_owned()));
-    let trusted = Trusted { ca: Some(Arc::new(ca)), crl: Some(Arc::new(crl)), is_partial: false };
-    Tickets::new(vault, listener, authentication, &trusted).unwrap()
+    let ca = trust_record(ca.to_owned(), String::new());
+    let crl = trust_record(String::new(), crl.to_owned());
+    let trust_store = TrustStore { ca: Some(Arc::new(ca)), crl: Some(Arc::new(crl)), is_partial: false };
+    Tickets::new(vault, listener, authentication, &trust_store).unwrap()
 }
 
 #[test]
-fn only_sessions_of_tls13_go_on_at_another_machine() {
-    let (vault, listener) = (vault(), Uuid::now_v7());
-    let machine = || tickets(&vault, listener, Authentication::None, ["", ""]);
-    let (here, there) = (machine(), machine());
+fn only_tls13_sessions_resume_on_another_node() {
+    let vault = vault();
+    let listener = Uuid::now_v7();
+    let new_node = || tickets(&vault, listener, Authentication::None, ["", ""]);
+    let issuer = new_node();
+    let peer = new_node();
     for (version, is_shared) in [(&TLS13, true), (&TLS12, false)] {
-        let (plain, _) = session(version);
-        let ticket = here.encrypt(&plain).unwrap();
-        assert_eq!(here.decrypt(&ticket).as_ref(), Some(&plain), "{version:?}");
-        assert_eq!(there.decrypt(&ticket).is_some(), is_shared, "{version:?}");
+        let (plaintext, _) = session(version);
+        let ticket = issuer.encrypt(&plaintext).unwrap();
+        assert_eq!(issuer.decrypt(&ticket).as_ref(), Some(&plaintext), "{version:?}");
+        assert_eq!(peer.decrypt(&ticket).is_some(), is_shared, "{version:?}");
     }
-    let without_keys = Tickets::new(&Vault::default(), listener, Authentication::None, &Trusted::default());
+    let without_keys =
+        Tickets::new(&Vault::default(), listener, Authentication::None, &TrustStore::default());
     assert!(without_keys.is_none());
 }
 
 #[test]
-fn ticket_is_good_only_where_the_same_clients_get_in() {
-    let (own, listener, (plain, _)) = (vault(), Uuid::now_v7(), session(&TLS13));
-    let (mandatory, optional) = (Authentication::Mandatory, Authentication::Optional);
-    let ticket = tickets(&own, listener, mandatory, ["a", "b"]).encrypt(&plain).unwrap();
-    assert_eq!(tickets(&own, listener, mandatory, ["a", "b"]).decrypt(&ticket), Some(plain));
-    for (other, what) in [
+fn ticket_is_bound_to_listener_and_client_auth_settings() {
+    let own_vault = vault();
+    let listener = Uuid::now_v7();
+    let (plaintext, _) = session(&TLS13);
+    let mandatory = Authentication::Mandatory;
+    let optional = Authentication::Optional;
+    let ticket = tickets(&own_vault, listener, mandatory, ["a", "b"]).encrypt(&plaintext).unwrap();
+    assert_eq!(tickets(&own_vault, listener, mandatory, ["a", "b"]).decrypt(&ticket), Some(plaintext));
+    for (other, difference) in [
         (tickets(&vault(), listener, mandatory, ["a", "b"]), "sealing keys"),
-        (tickets(&own, Uuid::now_v7(), mandatory, ["a", "b"]), "listener"),
-        (tickets(&own, listener, optional, ["a", "b"]), "authentication"),
-        (tickets(&own, listener, mandatory, ["c", "b"]), "CA"),
-        (tickets(&own, listener, mandatory, ["a", "c"]), "list"),
-        (tickets(&own, listener, mandatory, ["ab", ""]), "CA and list"),
+        (tickets(&own_vault, Uuid::now_v7(), mandatory, ["a", "b"]), "listener"),
+        (tickets(&own_vault, listener, optional, ["a", "b"]), "authentication"),
+        (tickets(&own_vault, listener, mandatory, ["c", "b"]), "CA"),
+        (tickets(&own_vault, listener, mandatory, ["a", "c"]), "CRL"),
+        (tickets(&own_vault, listener, mandatory, ["ab", ""]), "CA and CRL"),
     ] {
-        assert_eq!(other.decrypt(&ticket), None, "another {what}");
+        assert_eq!(other.decrypt(&ticket), None, "another {difference}");
     }
 }
 
 #[test]
-fn session_ends_with_the_certificate_by_which_it_began() {
-    let own = tickets(&vault(), Uuid::now_v7(), Authentication::Mandatory, ["a", ""]);
-    let (plain, _) = session(&TLS13);
-    for (now_s, is_good) in [(1_800_000_000, true), (5_000_000_000, false)] {
-        let ticket = own.shared.seal(now_s, [0; 12], &plain).unwrap();
-        assert_eq!(own.open(now_s, &ticket).is_some(), is_good, "{now_s}");
+fn session_expires_with_client_certificate() {
+    let ticketer = tickets(&vault(), Uuid::now_v7(), Authentication::Mandatory, ["a", ""]);
+    let (plaintext, _) = session(&TLS13);
+    for (now_s, is_valid) in [(1_800_000_000, true), (5_000_000_000, false)] {
+        let ticket = ticketer.shared.seal(now_s, [0; 12], &plaintext).unwrap();
+        assert_eq!(ticketer.open(now_s, &ticket).is_some(), is_valid, "{now_s}");
     }
 }

@@ -1,7 +1,8 @@
-//! Lists of revoked certificates that the TLS library does not read: those without extensions.
+//! Supports legacy CRLs without extensions, which rustls rejects.
 //!
-//! RFC 5280 §5.2 wants each list to have a number, and so does the library. OpenSSL and others make lists without one if nobody tells them
-//! otherwise, and take them. Such a list is always a CA's whole one, so there is nothing more to be understood of it.
+//! RFC 5280 §5.2 requires a CRL number extension, and rustls enforces that. OpenSSL and others omit it by
+//! default and accept such CRLs. Without extensions a CRL is always complete for its CA, so comparing serial
+//! numbers is sufficient.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,72 +19,72 @@ use rustls::{
 };
 use x509_parser::{parse_x509_certificate, parse_x509_crl, revocation_list::CertificateRevocationList};
 
-use super::Trusted;
+use super::TrustStore;
 use crate::certificates::read_chain;
 
-/// Names and numbers, in DER.
+/// A DER-encoded name or serial number.
 type Der = Vec<u8>;
 
-/// Who is revoked by such lists.
+/// The certificates revoked by legacy CRLs.
 #[derive(Debug)]
-pub(super) struct Revoked {
-    /// What was given as CAs. They are believed, whatever a list says.
+pub(super) struct LegacyCrls {
+    /// The configured CA certificates, which are not checked for revocation.
     authorities: Vec<CertificateDer<'static>>,
-    /// Serial numbers, by the names of the CAs.
-    plain: BTreeMap<Der, BTreeSet<Der>>,
-    /// CAs whose lists the library reads.
-    others: BTreeSet<Der>,
+    /// Revoked serial numbers, by issuer name.
+    revoked_serials: BTreeMap<Der, BTreeSet<Der>>,
+    /// The issuers whose CRLs rustls checks.
+    rustls_issuers: BTreeSet<Der>,
 }
 
-impl Revoked {
-    /// `None`: the library reads all lists.
-    ///
-    /// # Errors
-    /// A list is signed by none of the CAs that were given.
-    pub(super) fn new(trusted: &Trusted) -> Result<Option<Self>, CertRevocationListError> {
-        let Some(crl) = &trusted.crl else { return Ok(None) };
-        let lists = crl.plainly_revoked();
+impl LegacyCrls {
+    /// Returns `None` if there are no legacy CRLs. Fails if one is malformed or not signed by a configured
+    /// CA.
+    pub(super) fn new(trust_store: &TrustStore) -> Result<Option<Self>, CertRevocationListError> {
+        let Some(crl) = &trust_store.crl else { return Ok(None) };
+        let lists = crl.crls_without_extensions();
         if lists.is_empty() {
             return Ok(None);
         }
-        let authorities = trusted.ca.as_ref().map(|ca| read_chain(&ca.chain)).unwrap_or_default();
-        let mut revoked = Self { authorities, plain: BTreeMap::new(), others: BTreeSet::new() };
+        let authorities = trust_store.ca.as_ref().map(|ca| read_chain(&ca.chain)).unwrap_or_default();
+        let mut crls =
+            Self { authorities, revoked_serials: BTreeMap::new(), rustls_issuers: BTreeSet::new() };
         for list in &lists {
             let (_, list) = parse_x509_crl(list).map_err(|_malformed| CertRevocationListError::ParseError)?;
-            if !revoked.authorities.iter().any(|authority| has_signed(authority, &list)) {
+            if !crls.authorities.iter().any(|authority| has_signed(authority, &list)) {
                 return Err(CertRevocationListError::BadSignature);
             }
-            let serials = list.iter_revoked_certificates().map(|revoked| revoked.raw_serial().to_vec());
-            revoked.plain.entry(list.issuer().as_raw().to_vec()).or_default().extend(serials);
+            let serials = list.iter_revoked_certificates().map(|entry| entry.raw_serial().to_vec());
+            crls.revoked_serials.entry(list.issuer().as_raw().to_vec()).or_default().extend(serials);
         }
-        for list in &crl.revoked() {
+        for list in &crl.crls_with_extensions() {
             let (_, list) = parse_x509_crl(list).map_err(|_malformed| CertRevocationListError::ParseError)?;
-            revoked.others.insert(list.issuer().as_raw().to_vec());
+            crls.rustls_issuers.insert(list.issuer().as_raw().to_vec());
         }
-        Ok(Some(revoked))
+        Ok(Some(crls))
     }
 
-    /// Refuses who is revoked and, as the library does, whose CA has no list.
+    /// Rejects a revoked certificate and, like rustls, one whose issuer has no CRL.
     pub(super) fn check(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), Error> {
-        let is_authority =
-            |shown: &CertificateDer<'_>| self.authorities.iter().any(|authority| authority[..] == shown[..]);
-        for shown in [end_entity].into_iter().chain(intermediates) {
-            if is_authority(shown) {
+        let is_authority = |certificate: &CertificateDer<'_>| {
+            self.authorities.iter().any(|authority| authority[..] == certificate[..])
+        };
+        for certificate in [end_entity].into_iter().chain(intermediates) {
+            if is_authority(certificate) {
                 continue;
             }
-            let parsed = parse_x509_certificate(shown);
-            let (_, shown) =
+            let parsed = parse_x509_certificate(certificate);
+            let (_, certificate) =
                 parsed.map_err(|_malformed| Error::InvalidCertificate(CertificateError::BadEncoding))?;
-            let issuer = shown.issuer().as_raw();
-            match self.plain.get(issuer) {
-                Some(serials) if serials.contains(shown.raw_serial()) => {
+            let issuer = certificate.issuer().as_raw();
+            match self.revoked_serials.get(issuer) {
+                Some(serials) if serials.contains(certificate.raw_serial()) => {
                     return Err(Error::InvalidCertificate(CertificateError::Revoked));
                 }
-                None if !self.others.contains(issuer) => {
+                None if !self.rustls_issuers.contains(issuer) => {
                     return Err(Error::InvalidCertificate(CertificateError::UnknownRevocationStatus));
                 }
                 _ => {}
@@ -97,32 +98,34 @@ fn has_signed(authority: &CertificateDer<'_>, list: &CertificateRevocationList<'
     let Ok((_, authority)) = parse_x509_certificate(authority) else { return false };
     let may_sign = authority.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign()));
     let key = &authority.public_key().subject_public_key.data;
-    let (signed, signature) = (list.tbs_cert_list.as_ref(), &list.signature_value.data);
-    // Which algorithm the list names does not matter: what is right by one of them was signed with the key.
+    let signed_data = list.tbs_cert_list.as_ref();
+    let signature = &list.signature_value.data;
+    // The CRL's declared algorithm is ignored: a signature that verifies under any algorithm was made with
+    // this key.
     let mut algorithms = default_provider().signature_verification_algorithms.all.iter();
     may_sign
         && authority.subject().as_raw() == list.issuer().as_raw()
-        && algorithms.any(|algorithm| algorithm.verify_signature(key, signed, signature).is_ok())
+        && algorithms.any(|algorithm| algorithm.verify_signature(key, signed_data, signature).is_ok())
 }
 
-/// Lets in whom the library lets in and no list names.
+/// A client certificate verifier that also checks legacy CRLs.
 #[derive(Debug)]
-pub(super) struct Unrevoked {
-    pub(super) signed: Arc<dyn ClientCertVerifier>,
-    pub(super) revoked: Revoked,
+pub(super) struct LegacyCrlVerifier {
+    pub(super) inner: Arc<dyn ClientCertVerifier>,
+    pub(super) legacy_crls: LegacyCrls,
 }
 
-impl ClientCertVerifier for Unrevoked {
+impl ClientCertVerifier for LegacyCrlVerifier {
     fn offer_client_auth(&self) -> bool {
-        self.signed.offer_client_auth()
+        self.inner.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.signed.client_auth_mandatory()
+        self.inner.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.signed.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -131,8 +134,8 @@ impl ClientCertVerifier for Unrevoked {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.revoked.check(end_entity, intermediates)?;
-        self.signed.verify_client_cert(end_entity, intermediates, now)
+        self.legacy_crls.check(end_entity, intermediates)?;
+        self.inner.verify_client_cert(end_entity, intermediates, now)
     }
 
     fn verify_tls12_signature(
@@ -141,7 +144,7 @@ impl ClientCertVerifier for Unrevoked {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls12_signature(message, certificate, signature)
+        self.inner.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -150,11 +153,11 @@ impl ClientCertVerifier for Unrevoked {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signed.verify_tls13_signature(message, certificate, signature)
+        self.inner.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signed.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 
@@ -166,47 +169,52 @@ mod tests {
     use crate::{
         certificates::examples::{self, ca, crl},
         metadata::tls::Authentication,
-        tls::verifiers::of_clients,
+        tls::verifiers::client_verifier,
     };
 
-    /// Of a CA that has revoked `revoked.pem`. Python's cryptography has made all of them.
-    const LIST: &str = include_str!("plain/list.pem");
+    /// A CRL that revokes `revoked.pem`. All fixtures were generated with Python's `cryptography`.
+    const LEGACY_CRL: &str = include_str!("plain/list.pem");
     const ROOT: &str = include_str!("plain/root.pem");
 
-    fn trusted(chain: &str, crl: &str) -> Trusted {
+    fn trusted(chain: &str, crl: &str) -> TrustStore {
         let record =
-            |chain: &str, crl: &str| Some(Arc::new(examples::trusted(chain.to_owned(), crl.to_owned())));
-        Trusted { ca: record(chain, ""), crl: record("", crl), ..Trusted::default() }
+            |chain: &str, crl: &str| Some(Arc::new(examples::trust_record(chain.to_owned(), crl.to_owned())));
+        TrustStore { ca: record(chain, ""), crl: record("", crl), ..TrustStore::default() }
     }
 
-    fn is_let_in(trusted: &Trusted, pem: &str) -> Result<(), Error> {
+    fn verify_client(trust_store: &TrustStore, pem: &str) -> Result<(), Error> {
         let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-        let verifier = of_clients(Authentication::Mandatory, trusted).unwrap();
+        let verifier = client_verifier(Authentication::Mandatory, trust_store).unwrap();
         verifier.verify_client_cert(&certificate, &[], UnixTime::now()).map(drop)
     }
 
     #[test]
-    fn list_without_extensions_revokes_as_others_do() {
+    fn crl_without_extensions_is_enforced() {
         let revoked = include_str!("plain/revoked.pem");
-        let known = include_str!("plain/known.pem");
-        let plain = trusted(ROOT, LIST);
-        assert_eq!(is_let_in(&plain, known), Ok(()));
-        assert_eq!(is_let_in(&plain, revoked), Err(CertificateError::Revoked.into()));
-        // Beside a list of another CA, which the library reads.
+        let valid = include_str!("plain/known.pem");
+        let legacy_only = trusted(ROOT, LEGACY_CRL);
+        assert_eq!(verify_client(&legacy_only, valid), Ok(()));
+        assert_eq!(verify_client(&legacy_only, revoked), Err(CertificateError::Revoked.into()));
+        // Combine it with another CA's CRL, which rustls checks.
         let other = ca("Other", None);
-        let both = trusted(&(ROOT.to_owned() + &other.pem()), &(LIST.to_owned() + &crl(&other, &[7])));
-        assert_eq!(is_let_in(&both, known), Ok(()));
-        assert_eq!(is_let_in(&both, revoked), Err(CertificateError::Revoked.into()));
-        let (own, _) = examples::signed(&other, "eve", 7);
-        assert!(is_let_in(&both, &own).is_err());
-        let (own, _) = examples::signed(&other, "ada", 8);
-        assert_eq!(is_let_in(&both, &own), Ok(()));
+        let roots = ROOT.to_owned() + &other.pem();
+        let crls = LEGACY_CRL.to_owned() + &crl(&other, &[7]);
+        let both = trusted(&roots, &crls);
+        assert_eq!(verify_client(&both, valid), Ok(()));
+        assert_eq!(verify_client(&both, revoked), Err(CertificateError::Revoked.into()));
+        let (client, _) = examples::signed(&other, "eve", 7);
+        assert!(verify_client(&both, &client).is_err());
+        let (client, _) = examples::signed(&other, "ada", 8);
+        assert_eq!(verify_client(&both, &client), Ok(()));
     }
 
     #[test]
-    fn list_of_somebody_else_lets_nobody_in() {
+    fn crl_signed_by_unknown_ca_is_rejected() {
         let other = include_str!("plain/other-root.pem");
-        assert_eq!(Revoked::new(&trusted(other, LIST)).unwrap_err(), CertRevocationListError::BadSignature);
-        assert!(of_clients(Authentication::Mandatory, &trusted(other, LIST)).is_err());
+        assert_eq!(
+            LegacyCrls::new(&trusted(other, LEGACY_CRL)).unwrap_err(),
+            CertRevocationListError::BadSignature
+        );
+        assert!(client_verifier(Authentication::Mandatory, &trusted(other, LEGACY_CRL)).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! Requests that are answered, in all the forms that HTTP has for that.
+//! Tests of successful HTTP/1.1 exchanges with each kind of framing.
 
 use std::thread;
 
@@ -7,180 +7,182 @@ use super::site::{Member, Site};
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
 #[test]
-fn requests_of_a_client_follow_each_other_over_the_same_connections() {
+fn keep_alive_and_pipelining_reuse_connections() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("GET /1 HTTP/1.1\r\nHost: a\r\n\r\n");
-    let mut there = member.accept();
-    there.expect(site.forwarded("GET /1 HTTP/1.1\r\nHost: a\r\n"));
-    there.send(OK);
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded("GET /1 HTTP/1.1\r\nHost: a\r\n"));
+    upstream.send(OK);
     client.expect(OK);
 
-    // Two at once, the second one in pieces.
+    // Two pipelined requests, the second one fragmented.
     client.send("GET /2 HTTP/1.1\r\nHost: a\r\n\r\nPUT /3 HTTP/1.1\r\nHost: a\r\nContent-Le");
-    there.expect(site.forwarded("GET /2 HTTP/1.1\r\nHost: a\r\n"));
-    there.send(OK);
+    upstream.expect(site.forwarded("GET /2 HTTP/1.1\r\nHost: a\r\n"));
+    upstream.send(OK);
     client.expect(OK);
     client.send("ngth: 4\r\n\r\nda");
-    there.expect(site.forwarded("PUT /3 HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n") + "da");
+    upstream.expect(site.forwarded("PUT /3 HTTP/1.1\r\nHost: a\r\nContent-Length: 4\r\n") + "da");
     client.send("ta");
-    there.expect("ta");
-    there.send(OK);
+    upstream.expect("ta");
+    upstream.send(OK);
     client.expect(OK);
     assert!(site.metrics().contains("fiberlb_requests_total{"), "{}", site.metrics());
 }
 
 #[test]
-fn chunks_pass_as_they_are() {
+fn chunked_bodies_are_forwarded_unchanged() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n");
-    let mut there = member.accept();
+    let mut upstream = member.accept();
     let head = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n";
-    there.expect(site.forwarded(head) + "3\r\nabc\r\n");
+    upstream.expect(site.forwarded(head) + "3\r\nabc\r\n");
     client.send("0\r\nX-Sum: 1\r\n");
     client.send("\r\n");
-    there.expect("0\r\nX-Sum: 1\r\n\r\n");
+    upstream.expect("0\r\nX-Sum: 1\r\n\r\n");
     for part in ["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1", "\r\na\r\n", "0\r\n\r\n"] {
-        there.send(part);
+        upstream.send(part);
     }
     client.expect("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n");
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    there.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
+    upstream.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
 }
 
 #[test]
-fn large_data_passes_both_ways() {
+fn large_bodies_are_forwarded_both_ways() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let data: Vec<u8> = (0..6_000_000_u32).map(|number| b'a' + (number % 23) as u8).collect();
-    let (data, length) = (&data, data.len());
+    let length = data.len();
+    let data = &data;
     let mut client = site.client();
     client.send(format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n\r\n"));
-    let mut there = member.accept();
-    there.expect(site.forwarded(&format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n")));
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded(&format!("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: {length}\r\n")));
     thread::scope(|scope| {
-        let mut sender = client.twin();
+        let mut sender = client.duplicate();
         scope.spawn(move || sender.send(data));
-        there.expect(data);
+        upstream.expect(data);
     });
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
-    there.send(&head);
+    upstream.send(&head);
     client.expect(&head);
     thread::scope(|scope| {
-        let mut sender = there.twin();
+        let mut sender = upstream.duplicate();
         scope.spawn(move || sender.send(data));
         client.expect(data);
     });
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    there.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
+    upstream.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
 }
 
 #[test]
-fn answers_without_data_end_with_their_heads() {
+fn bodyless_responses_end_after_head() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("HEAD / HTTP/1.1\r\nHost: a\r\n\r\n");
-    let mut there = member.accept();
-    there.expect(site.forwarded("HEAD / HTTP/1.1\r\nHost: a\r\n"));
-    let mut answer = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n";
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded("HEAD / HTTP/1.1\r\nHost: a\r\n"));
+    let mut response = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n";
     for next in
         ["HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 304 Not Modified\r\nContent-Length: 5\r\n\r\n", OK]
     {
-        there.send(answer);
-        client.expect(answer);
+        upstream.send(response);
+        client.expect(response);
         client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-        there.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
-        answer = next;
+        upstream.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
+        response = next;
     }
-    there.send(answer);
-    client.expect(answer);
+    upstream.send(response);
+    client.expect(response);
 }
 
 #[test]
-fn answer_without_a_length_ends_with_its_connection() {
+fn response_without_length_ends_at_close() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    let mut there = member.accept();
-    there.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
-    there.send("HTTP/1.1 200 OK\r\n\r\nsome");
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
+    upstream.send("HTTP/1.1 200 OK\r\n\r\nsome");
     client.expect("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nsome");
-    there.send(" more");
-    drop(there);
+    upstream.send(" more");
+    drop(upstream);
     client.expect(" more");
-    client.expect_end();
+    client.expect_eof();
 }
 
 #[test]
-fn last_answer_arrives_whole_though_the_client_has_sent_more() {
+fn final_response_survives_unread_client_data() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    let mut there = member.accept();
-    there.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n"));
     client.send("GET /more HTTP/1.1\r\nHost: a\r\n\r\n");
-    there.send(OK);
+    upstream.send(OK);
     client.expect("HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok");
-    client.expect_end();
+    client.expect_eof();
 }
 
 #[test]
-fn client_may_wait_for_a_word_before_it_sends_data() {
+fn continue_response_is_forwarded() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     let head = "PUT / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 4\r\n";
     client.send(format!("{head}\r\n"));
-    let mut there = member.accept();
-    there.expect(site.forwarded(head));
-    there.send("HTTP/1.1 100 Continue\r\n\r\n");
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded(head));
+    upstream.send("HTTP/1.1 100 Continue\r\n\r\n");
     client.expect("HTTP/1.1 100 Continue\r\n\r\n");
     client.send("data");
-    there.expect("data");
-    there.send(OK);
+    upstream.expect("data");
+    upstream.send(OK);
     client.expect(OK);
 }
 
 #[test]
-fn answer_may_come_before_the_request_is_over() {
+fn early_response_is_forwarded_and_closes_connection() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     let head = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000000\r\n";
     client.send(format!("{head}\r\nsome"));
-    let mut there = member.accept();
-    there.expect(site.forwarded(head) + "some");
-    there.send("HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n");
+    let mut upstream = member.accept();
+    upstream.expect(site.forwarded(head) + "some");
+    upstream.send("HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\n\r\n");
     client.expect("HTTP/1.1 413 Content Too Large\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
     client.send([b'a'; 100_000]);
-    client.expect_end();
+    client.expect_eof();
 }
 
 #[test]
-fn other_protocols_pass_until_each_side_has_ended() {
+fn upgraded_connection_propagates_half_close() {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let mut client = site.client();
     client.send("GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nearly");
-    let mut there = member.accept();
+    let mut upstream = member.accept();
     let head = "GET / HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: upgrade\r\n";
-    there.expect(site.forwarded(head));
-    there.send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\nhello");
+    upstream.expect(site.forwarded(head));
+    upstream
+        .send("HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\r\nhello");
     let head = "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: upgrade\r\n\r\n";
     client.expect(format!("{head}hello"));
-    there.expect("early");
+    upstream.expect("early");
     client.send("last words");
-    client.end();
-    there.expect("last words");
-    there.expect_end();
-    there.send("still here");
+    client.shutdown_write();
+    upstream.expect("last words");
+    upstream.expect_eof();
+    upstream.send("still here");
     client.expect("still here");
-    drop(there);
-    client.expect_end();
+    drop(upstream);
+    client.expect_eof();
 }

@@ -1,119 +1,124 @@
-//! What changes while requests are under way.
+//! Tests of plan changes and shutdown with requests in flight.
 
 use super::site::{Member, Site};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-const LAST: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
+const OK_CLOSE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok";
 
-fn get(site: &Site) -> String {
+fn forwarded_get(site: &Site) -> String {
     site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n")
 }
 
 #[test]
-fn request_ends_where_it_began_and_the_next_one_goes_by_the_new_plan() {
-    let (old, new) = (Member::new(), Member::new());
+fn new_plan_applies_only_to_later_requests() {
+    let old = Member::new();
+    let new = Member::new();
     let mut site = Site::new(&[&old]);
     let mut client = site.client();
     client.send(GET);
-    let mut there = old.accept();
-    there.expect(get(&site));
-    site.serve(&[&new]);
-    there.send(OK);
+    let mut upstream = old.accept();
+    upstream.expect(forwarded_get(&site));
+    site.set_members(&[&new]);
+    upstream.send(OK);
     client.expect(OK);
     client.send(GET);
-    let mut there = new.accept();
-    there.expect(get(&site));
-    there.send(OK);
+    let mut upstream = new.accept();
+    upstream.expect(forwarded_get(&site));
+    upstream.send(OK);
     client.expect(OK);
 }
 
 #[test]
-fn listener_that_is_deleted_ends_what_it_has_begun() {
+fn deleted_listener_completes_in_flight_requests() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
-    let (mut busy, mut idle) = (site.client(), site.client());
+    let mut busy = site.client();
+    let mut idle = site.client();
     for client in [&mut busy, &mut idle] {
         client.send(GET);
-        let mut there = member.accept();
-        there.expect(get(&site));
-        there.send(LAST);
+        let mut upstream = member.accept();
+        upstream.expect(forwarded_get(&site));
+        upstream.send(OK_CLOSE);
         client.expect(OK);
     }
     busy.send(GET);
-    let mut there = member.accept();
-    there.expect(get(&site));
-    site.close();
-    there.send(OK);
-    busy.expect(LAST);
-    busy.expect_end();
-    idle.expect_end();
+    let mut upstream = member.accept();
+    upstream.expect(forwarded_get(&site));
+    site.delete_listener();
+    upstream.send(OK);
+    busy.expect(OK_CLOSE);
+    busy.expect_eof();
+    idle.expect_eof();
 }
 
 #[test]
-fn client_whose_answer_began_before_the_listener_was_deleted_may_ask_once_more() {
+fn response_started_before_deletion_allows_one_more_request() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
-    let (mut busy, mut idle) = (site.client(), site.client());
+    let mut busy = site.client();
+    let mut idle = site.client();
     idle.send(GET);
-    let mut there = member.accept();
-    there.expect(get(&site));
-    there.send(OK);
+    let mut upstream = member.accept();
+    upstream.expect(forwarded_get(&site));
+    upstream.send(OK);
     idle.expect(OK);
     busy.send(GET);
-    there.expect(get(&site));
-    there.send(&OK[..OK.len() - 1]);
+    upstream.expect(forwarded_get(&site));
+    upstream.send(&OK[..OK.len() - 1]);
     busy.expect(&OK[..OK.len() - 1]);
-    site.close();
-    // From here on the time of connections that were idle then is over.
-    idle.expect_end();
-    there.send("k");
+    site.delete_listener();
+    // This waits out the grace period of the connections that were idle at the close.
+    idle.expect_eof();
+    upstream.send("k");
     busy.expect("k");
     busy.send(GET);
-    there.expect(get(&site));
-    there.send(OK);
-    busy.expect(LAST);
-    busy.expect_end();
+    upstream.expect(forwarded_get(&site));
+    upstream.send(OK);
+    busy.expect(OK_CLOSE);
+    busy.expect_eof();
 }
 
 #[test]
-fn process_ends_when_all_have_got_their_answers() {
+fn shutdown_waits_for_in_flight_requests() {
     let member = Member::new();
     let site = Site::new(&[&member]);
-    let (mut first, mut second) = (site.client(), site.client());
+    let mut first = site.client();
+    let mut second = site.client();
     first.send(GET);
-    let mut there = member.accept();
-    there.expect(get(&site));
-    site.begin_to_drain();
-    // A connection that was open before may still be used, for the last time.
+    let mut upstream = member.accept();
+    upstream.expect(forwarded_get(&site));
+    site.start_drain();
+    // An established connection may still send one last request.
     second.send(GET);
-    let mut other = member.accept();
-    other.expect(get(&site));
+    let mut second_upstream = member.accept();
+    second_upstream.expect(forwarded_get(&site));
     site.drain();
-    for (there, client) in [(&mut there, &mut first), (&mut other, &mut second)] {
-        there.send(OK);
-        client.expect(LAST);
-        client.expect_end();
+    for (upstream, client) in [(&mut upstream, &mut first), (&mut second_upstream, &mut second)] {
+        upstream.send(OK);
+        client.expect(OK_CLOSE);
+        client.expect_eof();
     }
     site.join();
 }
 
 #[test]
-fn client_that_waits_for_room_when_the_process_ends_gets_its_answer() {
+fn shutdown_serves_client_waiting_at_connection_limit() {
     let member = Member::new();
-    let site = Site::small(1, &[&member]);
-    let (mut first, mut second) = (site.client(), site.client());
+    let site = Site::with_process_limit(1, &[&member]);
+    let mut first = site.client();
+    let mut second = site.client();
     first.send(GET);
-    let mut there = member.accept();
-    there.expect(get(&site));
+    let mut upstream = member.accept();
+    upstream.expect(forwarded_get(&site));
     second.send(GET);
     site.drain();
-    let mut other = member.accept();
-    other.expect(get(&site));
-    for (there, client) in [(&mut there, &mut first), (&mut other, &mut second)] {
-        there.send(OK);
-        client.expect(LAST);
-        client.expect_end();
+    let mut second_upstream = member.accept();
+    second_upstream.expect(forwarded_get(&site));
+    for (upstream, client) in [(&mut upstream, &mut first), (&mut second_upstream, &mut second)] {
+        upstream.send(OK);
+        client.expect(OK_CLOSE);
+        client.expect_eof();
     }
     site.join();
 }

@@ -1,4 +1,4 @@
-//! Datagrams, and who gets them.
+//! Tests of UDP flows and their member selection.
 
 use std::{
     net::{SocketAddr, UdpSocket},
@@ -13,111 +13,117 @@ fn udp(listener: &mut ListenerRecord) {
     listener.protocol = ListenerProtocol::Udp;
 }
 
-/// Waits for just this; returns who has sent it.
+/// Asserts that the next datagram is `data`, and returns its source address.
 #[track_caller]
 fn expect(socket: &UdpSocket, data: &str) -> SocketAddr {
-    let mut room = [0; 100];
-    let (bytes, from) = socket.recv_from(&mut room).unwrap();
-    assert_eq!(String::from_utf8_lossy(&room[..bytes]), data);
-    from
+    let mut buffer = [0; 100];
+    let (bytes, source) = socket.recv_from(&mut buffer).unwrap();
+    assert_eq!(String::from_utf8_lossy(&buffer[..bytes]), data);
+    source
 }
 
 #[test]
-fn answers_find_their_clients() {
+fn replies_reach_their_own_clients() {
     let member = Member::new();
-    let there = member.datagrams();
+    let upstream = member.bind_udp();
     let site = Site::with(2, &[&member], None, udp);
-    let clients: Vec<UdpSocket> = (0..10).map(|_| site.sender()).collect();
+    let clients: Vec<UdpSocket> = (0..10).map(|_| site.udp_client()).collect();
     for round in 0..3 {
-        let ways = clients.iter().enumerate().map(|(number, client)| {
-            let asked = format!("{round} {number}");
-            client.send(asked.as_bytes()).unwrap();
-            (expect(&there, &asked), asked)
+        let flows = clients.iter().enumerate().map(|(number, client)| {
+            let payload = format!("{round} {number}");
+            client.send(payload.as_bytes()).unwrap();
+            (expect(&upstream, &payload), payload)
         });
-        let ways: Vec<_> = ways.collect();
-        for ((from, asked), client) in ways.iter().zip(&clients) {
+        let flows: Vec<_> = flows.collect();
+        for ((source, payload), client) in flows.iter().zip(&clients) {
             for part in ["first", "second"] {
-                there.send_to(format!("{part} {asked}").as_bytes(), from).unwrap();
-                expect(client, &format!("{part} {asked}"));
+                upstream.send_to(format!("{part} {payload}").as_bytes(), source).unwrap();
+                expect(client, &format!("{part} {payload}"));
             }
         }
     }
     let metrics = site.metrics();
-    let opened = metrics.lines().find(|line| line.starts_with("fiberlb_connections_total{"));
-    assert!(opened.is_some_and(|line| line.ends_with("} 10")), "{metrics}");
+    let connections_line = metrics.lines().find(|line| line.starts_with("fiberlb_connections_total{"));
+    assert!(connections_line.is_some_and(|line| line.ends_with("} 10")), "{metrics}");
 }
 
 #[test]
-fn member_that_drains_keeps_its_flows_and_gets_no_new_ones() {
-    let (old, new) = (Member::new(), Member::new());
-    let (old_socket, new_socket) = (old.datagrams(), new.datagrams());
+fn drained_member_keeps_flows_but_gets_no_new_ones() {
+    let old = Member::new();
+    let new = Member::new();
+    let old_socket = old.bind_udp();
+    let new_socket = new.bind_udp();
     let mut site = Site::with(1, &[&old], None, udp);
-    let client = site.sender();
+    let client = site.udp_client();
     client.send(b"before").unwrap();
     expect(&old_socket, "before");
-    let old = old.weighing(0);
-    site.serve_by(&[&old, &new], |pool| pool.algorithm = Algorithm::SourceIpPort);
+    let old = old.with_weight(0);
+    site.configure_pool(&[&old, &new], |pool| pool.algorithm = Algorithm::SourceIpPort);
     client.send(b"after").unwrap();
     expect(&old_socket, "after");
     for _ in 0..5 {
-        site.sender().send(b"other").unwrap();
+        site.udp_client().send(b"other").unwrap();
         expect(&new_socket, "other");
     }
 }
 
 #[test]
-fn flow_of_a_client_with_one_flow_moves_on_as_well() {
-    let (first, second) = (Member::new(), Member::backup());
-    let (first_socket, second_socket) = (first.datagrams(), second.datagrams());
+fn flow_fails_over_at_per_client_limit() {
+    let first = Member::new();
+    let second = Member::backup();
+    let first_socket = first.bind_udp();
+    let second_socket = second.bind_udp();
     let site = Site::with(1, &[&first, &second], None, |listener| {
         udp(listener);
         listener.handling.client_connections_max = 1;
     });
-    let client = site.sender();
+    let client = site.udp_client();
     client.send(b"hello").unwrap();
     expect(&first_socket, "hello");
     drop(first_socket);
     second_socket.set_nonblocking(true).unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     while second_socket.recv(&mut [0; 10]).is_err() {
-        assert!(Instant::now() < until, "{}", site.metrics());
+        assert!(Instant::now() < deadline, "{}", site.metrics());
         client.send(b"again").unwrap();
         thread::yield_now();
     }
 }
 
 #[test]
-fn flow_moves_on_when_its_member_refuses_it() {
-    let (first, second) = (Member::new(), Member::backup());
-    let (first_socket, second_socket) = (first.datagrams(), second.datagrams());
+fn flow_fails_over_when_member_port_closes() {
+    let first = Member::new();
+    let second = Member::backup();
+    let first_socket = first.bind_udp();
+    let second_socket = second.bind_udp();
     let site = Site::with(1, &[&first, &second], None, udp);
-    let client = site.sender();
+    let client = site.udp_client();
     client.send(b"hello").unwrap();
     expect(&first_socket, "hello");
     drop(first_socket);
-    // Some are lost with the member, until the kernel has told of it.
+    // Datagrams are lost until the ICMP error is reported.
     second_socket.set_nonblocking(true).unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + Duration::from_secs(20);
     while second_socket.recv(&mut [0; 10]).is_err() {
-        assert!(Instant::now() < until, "{}", site.metrics());
+        assert!(Instant::now() < deadline, "{}", site.metrics());
         client.send(b"again").unwrap();
         thread::yield_now();
     }
 }
 
 #[test]
-fn listener_has_as_many_flows_as_it_may_and_the_newest_ones_are_there() {
+fn connection_limit_evicts_oldest_flows() {
     let member = Member::new();
-    let there = member.datagrams();
+    let upstream = member.bind_udp();
     let site = Site::with(1, &[&member], None, |listener| {
         udp(listener);
         listener.connections_max = 2;
     });
-    let clients: Vec<UdpSocket> = (0..5).map(|_| site.sender()).collect();
+    let clients: Vec<UdpSocket> = (0..5).map(|_| site.udp_client()).collect();
     for client in &clients {
         client.send(b"hello").unwrap();
-        let from = expect(&there, "hello");
-        there.send_to(b"you", from).unwrap();
+        let source = expect(&upstream, "hello");
+        upstream.send_to(b"you", source).unwrap();
         expect(client, "you");
     }
     assert!(

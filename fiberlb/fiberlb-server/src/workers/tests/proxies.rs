@@ -1,4 +1,4 @@
-//! The PROXY protocol, from those before us and to members.
+//! Tests of receiving PROXY headers from proxies and sending them to members.
 
 use super::site::{Member, Site};
 use crate::{
@@ -14,23 +14,23 @@ fn behind_proxies(listener: &mut ListenerRecord) {
 }
 
 #[test]
-fn header_is_passed_on_and_what_follows_stays_as_it_is() {
+fn proxy_header_is_forwarded_and_payload_unchanged() {
     let member = Member::new();
     let mut site = Site::with(1, &[&member], None, |listener| {
         behind_proxies(listener);
         listener.protocol = ListenerProtocol::Tcp;
     });
-    site.serve_by(&[&member], |pool| pool.proxy = Some(ProxyVersion::V1));
+    site.configure_pool(&[&member], |pool| pool.proxy = Some(ProxyVersion::V1));
     let mut client = site.client();
-    // In pieces, the second of which has data behind the header.
+    // Split the header, and follow it with a payload that looks like another header.
     client.send(&HEADER[..20]);
     client.send([&HEADER[20..], HEADER].concat());
-    let mut there = member.accept();
-    there.expect([HEADER, HEADER].concat());
+    let mut upstream = member.accept();
+    upstream.expect([HEADER, HEADER].concat());
 }
 
 #[test]
-fn requests_are_those_of_the_client_that_the_proxy_names() {
+fn proxy_header_sets_forwarded_address() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, behind_proxies);
     let mut client = site.client();
@@ -40,7 +40,7 @@ fn requests_are_those_of_the_client_that_the_proxy_names() {
 }
 
 #[test]
-fn rules_for_clients_are_for_those_that_the_proxy_names() {
+fn access_rules_apply_to_proxied_client() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| {
         behind_proxies(listener);
@@ -50,13 +50,13 @@ fn rules_for_clients_are_for_those_that_the_proxy_names() {
     client.send([HEADER, "GET / HTTP/1.1\r\nHost: a\r\n\r\n"].concat());
     let expected = site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n").replace("127.0.0.1", "192.0.2.7");
     member.accept().expect(expected);
-    let mut stranger = site.client();
-    stranger.send(HEADER.replace("192.0.2.7", "203.0.113.7"));
-    stranger.expect_end();
+    let mut denied = site.client();
+    denied.send(HEADER.replace("192.0.2.7", "203.0.113.7"));
+    denied.expect_eof();
 }
 
 #[test]
-fn proxy_that_speaks_for_itself_is_a_client_like_any_other() {
+fn access_rules_apply_to_local_proxy_connection() {
     let local: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let get = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     for protocol in [ListenerProtocol::Tcp, ListenerProtocol::Http] {
@@ -69,7 +69,7 @@ fn proxy_that_speaks_for_itself_is_a_client_like_any_other() {
             });
             let mut refused = site.client();
             refused.send(header);
-            refused.expect_end();
+            refused.expect_eof();
             site.change(|listener| listener.handling.allowed_cidrs.push("127.0.0.0/8".parse().unwrap()));
             let mut check = site.client();
             check.send([header, get.as_bytes()].concat());
@@ -79,17 +79,17 @@ fn proxy_that_speaks_for_itself_is_a_client_like_any_other() {
 }
 
 #[test]
-fn proxy_that_names_nobody_is_not_let_in() {
+fn trusted_proxy_without_header_is_rejected() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, behind_proxies);
     let mut client = site.client();
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    client.expect_break();
+    client.expect_reset();
     assert!(site.metrics().contains("reason=\"proxy_header\"} 1"), "{}", site.metrics());
 }
 
 #[test]
-fn header_of_a_stranger_is_no_header() {
+fn proxy_header_from_untrusted_peer_gets_400() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| {
         listener.proxies = vec!["192.0.2.0/24".parse().unwrap()];
@@ -100,10 +100,10 @@ fn header_of_a_stranger_is_no_header() {
 }
 
 #[test]
-fn member_that_knows_its_clients_has_a_connection_for_each() {
+fn proxy_protocol_connections_are_not_shared() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
-    site.serve_by(&[&member], |pool| pool.proxy = Some(ProxyVersion::V1));
+    site.configure_pool(&[&member], |pool| pool.proxy = Some(ProxyVersion::V1));
     let get = site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n");
     let mut clients = [site.client(), site.client()].map(|client| {
         let header = format!("PROXY TCP4 127.0.0.1 127.0.0.1 {} {}\r\n", client.port(), site.address.port());
@@ -112,16 +112,16 @@ fn member_that_knows_its_clients_has_a_connection_for_each() {
     let mut connections = Vec::new();
     for (client, header) in &mut clients {
         client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-        let mut there = member.accept();
-        there.expect(format!("{header}{get}"));
-        there.send(OK);
+        let mut upstream = member.accept();
+        upstream.expect(format!("{header}{get}"));
+        upstream.send(OK);
         client.expect(OK);
-        connections.push(there);
+        connections.push(upstream);
     }
-    for ((client, _), there) in clients.iter_mut().zip(&mut connections) {
+    for ((client, _), upstream) in clients.iter_mut().zip(&mut connections) {
         client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-        there.expect(&get);
-        there.send(OK);
+        upstream.expect(&get);
+        upstream.send(OK);
         client.expect(OK);
     }
 }

@@ -1,17 +1,17 @@
-//! Requests that go another way than to the default pool, and clients that do not get everything.
+//! Tests of L7 policies, access rules and per-client limits.
 
 use fiberlb_http::Reply;
 use uuid::Uuid;
 
 use super::site::{Member, Peer, Site};
 use crate::metadata::{
-    handling::{ActionRecord, Comparison, PartRecord, Passed, PolicyRecord, RuleRecord},
+    handling::{ActionRecord, Comparison, PartRecord, PassthroughHeaders, PolicyRecord, RuleRecord},
     records::Stamp,
 };
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
-/// What becomes of requests for everything below a path.
+/// A policy that applies `action` to all paths that start with `path`.
 pub(super) fn policy(path: &str, action: ActionRecord) -> PolicyRecord {
     let rule = RuleRecord {
         id: Uuid::nil(),
@@ -39,17 +39,18 @@ fn get(client: &mut Peer, path: &str) {
     client.send(format!("GET {path} HTTP/1.1\r\nHost: a.example:80\r\n\r\n"));
 }
 
-/// A member gets a request, and answers it.
-fn answer(site: &Site, there: &mut Peer, path: &str) {
-    there.expect(site.forwarded(&format!("GET {path} HTTP/1.1\r\nHost: a.example:80\r\n")));
-    there.send(OK);
+/// Expects a request for `path` at the member, and responds with `OK`.
+fn respond(site: &Site, upstream: &mut Peer, path: &str) {
+    upstream.expect(site.forwarded(&format!("GET {path} HTTP/1.1\r\nHost: a.example:80\r\n")));
+    upstream.send(OK);
 }
 
 #[test]
 fn policies_choose_pools_and_redirect_within_one_connection() {
-    let (usual, other) = (Member::new(), Member::new());
-    let mut site = Site::new(&[&usual]);
-    let pool = site.add_pool(&[&other]);
+    let default_member = Member::new();
+    let api_member = Member::new();
+    let mut site = Site::new(&[&default_member]);
+    let pool = site.add_pool(&[&api_member]);
     let prefix = "https://{host}".to_owned();
     site.change(|listener| {
         listener.handling.policies = vec![
@@ -60,32 +61,32 @@ fn policies_choose_pools_and_redirect_within_one_connection() {
     });
     let mut client = site.client();
     get(&mut client, "/");
-    let mut there = usual.accept();
-    answer(&site, &mut there, "/");
+    let mut upstream = default_member.accept();
+    respond(&site, &mut upstream, "/");
     client.expect(OK);
     get(&mut client, "/api/1");
-    answer(&site, &mut other.accept(), "/api/1");
+    respond(&site, &mut api_member.accept(), "/api/1");
     client.expect(OK);
     get(&mut client, "/secure?a=b");
-    let moved = "HTTP/1.1 301 Moved Permanently\r\nLocation: https://a.example/secure?a=b\r\nContent-Length: 0\r\n\r\n";
-    client.expect(moved);
+    let redirect = "HTTP/1.1 301 Moved Permanently\r\nLocation: https://a.example/secure?a=b\r\nContent-Length: 0\r\n\r\n";
+    client.expect(redirect);
     get(&mut client, "/api/internal");
     assert!(client.head().starts_with("HTTP/1.1 403 Forbidden\r\n"));
     client.expect("The request is not allowed.\n");
     get(&mut client, "/again");
-    answer(&site, &mut there, "/again");
+    respond(&site, &mut upstream, "/again");
     client.expect(OK);
 
-    // Who has not sent all of it is not waited for.
+    // The proxy does not wait for an incomplete body, and closes the connection instead.
     client.send("POST /secure HTTP/1.1\r\nHost: a.example\r\nContent-Length: 10\r\n\r\n");
     assert!(client.head().ends_with("Content-Length: 0\r\nConnection: close\r\n\r\n"));
-    client.expect_end();
+    client.expect_eof();
 }
 
 #[test]
-fn pool_of_a_policy_fails_for_itself() {
-    let usual = Member::new();
-    let mut site = Site::new(&[&usual]);
+fn empty_policy_pool_does_not_fall_back_to_default() {
+    let default_member = Member::new();
+    let mut site = Site::new(&[&default_member]);
     let pool = site.add_pool(&[]);
     site.change(|listener| {
         listener.handling.policies = vec![policy("/api", ActionRecord::RedirectToPool { pool })];
@@ -93,11 +94,11 @@ fn pool_of_a_policy_fails_for_itself() {
     let mut client = site.client();
     get(&mut client, "/api");
     client.expect(Reply::Unavailable.bytes());
-    client.expect_end();
+    client.expect_eof();
 }
 
-/// The status of an answer of ours, which is read whole.
-fn told(client: &mut Peer) -> u16 {
+/// Reads a whole 403 or 429 response and returns its status.
+fn read_rejection(client: &mut Peer) -> u16 {
     let head = client.head();
     let status = head[9..12].parse().unwrap();
     client.expect(match status {
@@ -109,70 +110,72 @@ fn told(client: &mut Peer) -> u16 {
 }
 
 #[test]
-fn client_that_asks_too_often_is_told_so() {
+fn request_limit_responds_with_429() {
     let site = Site::with(2, &[], None, |listener| {
         listener.handling.client_requests_max = 1;
         listener.handling.policies = vec![policy("/", ActionRecord::Reject)];
     });
     let mut client = site.client();
     client.send("GET / HTTP/1.1\r\nHost: a\r\n\r\n".repeat(50));
-    let statuses: Vec<u16> = (0..50).map(|_| told(&mut client)).collect();
-    // They are answered in less than 50 seconds.
+    let statuses: Vec<u16> = (0..50).map(|_| read_rejection(&mut client)).collect();
+    // The limit is one per second, and the 50 requests take less than 50 seconds.
     assert!(statuses[0] == 403 && statuses.contains(&429), "{statuses:?}");
 }
 
 #[test]
-fn client_with_too_many_connections_is_told_so() {
+fn per_client_connection_limit_responds_with_429() {
     let member = Member::new();
     let site = Site::with(2, &[&member], None, |listener| listener.handling.client_connections_max = 1);
-    let (mut first, mut second) = (site.client(), site.client());
+    let mut first = site.client();
+    let mut second = site.client();
     get(&mut first, "/first");
     get(&mut second, "/second");
-    let mut there = member.accept();
-    // Two workers let them in, so either may have been the first.
-    let is_first = there.head().starts_with("GET /first ");
-    there.send(OK);
+    let mut upstream = member.accept();
+    // With two workers, either connection may have been accepted first.
+    let is_first = upstream.head().starts_with("GET /first ");
+    upstream.send(OK);
     let (mut served, mut surplus) = if is_first { (first, second) } else { (second, first) };
     served.expect(OK);
-    assert_eq!(told(&mut surplus), 429);
-    surplus.expect_end();
+    assert_eq!(read_rejection(&mut surplus), 429);
+    surplus.expect_eof();
 }
 
 #[test]
-fn only_clients_of_allowed_networks_are_let_in() {
+fn allowed_cidrs_apply_to_new_and_open_connections() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
     let mut client = site.client();
     get(&mut client, "/");
-    let mut there = member.accept();
-    answer(&site, &mut there, "/");
+    let mut upstream = member.accept();
+    respond(&site, &mut upstream, "/");
     client.expect(OK);
     site.change(|listener| listener.handling.allowed_cidrs = vec!["10.0.0.0/8".parse().unwrap()]);
     get(&mut client, "/");
     assert!(client.head().starts_with("HTTP/1.1 403 "));
-    site.client().expect_end();
+    site.client().expect_eof();
     site.change(|listener| listener.handling.allowed_cidrs.push("127.0.0.0/8".parse().unwrap()));
     client = site.client();
     get(&mut client, "/");
-    answer(&site, &mut there, "/");
+    respond(&site, &mut upstream, "/");
     client.expect(OK);
 }
 
 #[test]
-fn client_that_is_a_proxy_may_say_what_its_clients_speak() {
+fn x_forwarded_proto_can_be_passed_through() {
     let member = Member::new();
     let mut site = Site::new(&[&member]);
     let mut client = site.client();
     get(&mut client, "/");
-    let mut there = member.accept();
-    answer(&site, &mut there, "/");
+    let mut upstream = member.accept();
+    respond(&site, &mut upstream, "/");
     client.expect(OK);
     site.change(|listener| {
-        listener.handling.passed = Passed { x_forwarded_proto: true, ..Passed::default() };
+        listener.handling.passed =
+            PassthroughHeaders { x_forwarded_proto: true, ..PassthroughHeaders::default() };
     });
     client.send("GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-Proto: https\r\n\r\n");
     let port = site.address.port();
-    there.expect(format!(
+    upstream.expect(format!(
         "GET / HTTP/1.1\r\nHost: a\r\nX-Forwarded-Proto: https\r\nX-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Port: {port}\r\n\r\n"
     ));
 }

@@ -1,4 +1,4 @@
-//! Members that speak TLS, and what they have to prove.
+//! Tests of TLS to members, and of verifying their certificates.
 
 use std::{
     io::{Read as _, Write as _},
@@ -37,17 +37,18 @@ const HOST: &str = "a.example";
 const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
-type There = StreamOwned<ServerConnection, TcpStream>;
+type MemberTlsStream = StreamOwned<ServerConnection, TcpStream>;
 
-/// A member that shows a certificate for this host, and wants to see one if there is somebody whom it believes.
-fn server(issuer: &Ca, host: &str, believed: Option<&str>) -> ServerConfig {
+/// A member's TLS configuration with a certificate for `host`. It requires a client certificate if
+/// `client_ca` is set.
+fn server(issuer: &Ca, host: &str, client_ca: Option<&str>) -> ServerConfig {
     let (certificate, key) = signed(issuer, host, 1);
     let provider = Arc::new(default_provider());
-    let verifier = match believed {
+    let verifier = match client_ca {
         None => WebPkiClientVerifier::no_client_auth(),
-        Some(believed) => {
+        Some(client_ca) => {
             let mut roots = RootCertStore::empty();
-            roots.add(read_chain(believed).remove(0)).unwrap();
+            roots.add(read_chain(client_ca).remove(0)).unwrap();
             let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
             verifier.build().unwrap()
         }
@@ -58,111 +59,120 @@ fn server(issuer: &Ca, host: &str, believed: Option<&str>) -> ServerConfig {
     builder.with_client_cert_verifier(verifier).with_single_cert(read_chain(&certificate), key).unwrap()
 }
 
-/// How members are spoken to that this CA knows as the host.
+/// Pool TLS settings that verify members as `HOST` against `ca`.
 fn tls(ca: Uuid) -> MemberTlsRecord {
     let server_name = Some(HOST.to_owned());
     MemberTlsRecord { is_enabled: true, ca: Some(ca), server_name, ..MemberTlsRecord::default() }
 }
 
 impl Member {
-    /// The next connection, over which this is spoken.
-    fn accept_by(&self, config: &Arc<ServerConfig>) -> There {
+    /// Accepts the next connection as a TLS server.
+    fn accept_tls(&self, config: &Arc<ServerConfig>) -> MemberTlsStream {
         StreamOwned::new(ServerConnection::new(Arc::clone(config)).unwrap(), self.accept().into_stream())
     }
 }
 
 #[track_caller]
-fn expect(there: &mut There, text: &str) {
-    let mut arrived = vec![0; text.len()];
-    there.read_exact(&mut arrived).unwrap();
-    assert_eq!(String::from_utf8_lossy(&arrived), text);
+fn expect(upstream: &mut MemberTlsStream, text: &str) {
+    let mut received = vec![0; text.len()];
+    upstream.read_exact(&mut received).unwrap();
+    assert_eq!(String::from_utf8_lossy(&received), text);
 }
 
 #[test]
-fn both_sides_prove_who_they_are_and_the_connection_is_used_again() {
-    let (root, member) = (ca("Root", None), Member::new());
+fn mutual_tls_connection_is_reused() {
+    let root = ca("Root", None);
+    let member = Member::new();
     let mut site = Site::new(&[]);
-    let (ca, _) = site.know(|_, _| examples::trusted(root.pem(), String::new()));
-    let (own, shown) = site.know(|vault, id| examples::record(vault, id, "lb.example"));
-    site.serve_by(&[&member], |pool| pool.tls = MemberTlsRecord { certificate: Some(own), ..tls(ca) });
-    let config = Arc::new(server(&root, HOST, Some(&shown)));
+    let (ca, _) = site.add_certificate(|_, _| examples::trust_record(root.pem(), String::new()));
+    let (certificate_id, certificate_pem) =
+        site.add_certificate(|vault, id| examples::record(vault, id, "lb.example"));
+    site.configure_pool(&[&member], |pool| {
+        pool.tls = MemberTlsRecord { certificate: Some(certificate_id), ..tls(ca) }
+    });
+    let config = Arc::new(server(&root, HOST, Some(&certificate_pem)));
     let get = site.forwarded("GET / HTTP/1.1\r\nHost: a\r\n");
     let mut client = site.client();
     client.send(GET);
-    let mut there = member.accept_by(&config);
+    let mut upstream = member.accept_tls(&config);
     for _ in 0..3 {
-        expect(&mut there, &get);
-        there.write_all(OK.as_bytes()).unwrap();
+        expect(&mut upstream, &get);
+        upstream.write_all(OK.as_bytes()).unwrap();
         client.expect(OK);
         client.send(GET);
     }
 }
 
 #[test]
-fn member_that_is_somebody_else_fails_and_says_why() {
-    let (root, member) = (ca("Root", None), Member::new());
+fn member_with_wrong_name_fails_with_reason() {
+    let root = ca("Root", None);
+    let member = Member::new();
     let monitor = MonitorRecord {
         interval_ms: 100,
         timeout_ms: 20_000,
         rise: 1,
         fall: 1,
         check: CheckRecord::Tcp,
-        about: Default::default(),
+        common: Default::default(),
     };
     let mut site = Site::with(1, &[], None, |_| {});
-    let (ca, _) = site.know(|_, _| examples::trusted(root.pem(), String::new()));
-    site.serve_by(&[&member], |pool| pool.tls = tls(ca));
+    let (ca, _) = site.add_certificate(|_, _| examples::trust_record(root.pem(), String::new()));
+    site.configure_pool(&[&member], |pool| pool.tls = tls(ca));
     let mut client = site.client();
     client.send(GET);
     let config = Arc::new(server(&root, "b.example", None));
-    let mut there = member.accept_by(&config);
-    assert!(there.read(&mut [0]).is_err());
+    let mut upstream = member.accept_tls(&config);
+    assert!(upstream.read(&mut [0]).is_err());
     client.expect(Reply::BadGateway.bytes());
 
-    site.serve_by(&[&member], |pool| pool.monitor = Some(monitor));
-    assert!(member.accept_by(&config).read(&mut [0]).is_err());
-    site.wait(|seen| {
-        let members = seen.record().members;
+    site.configure_pool(&[&member], |pool| pool.monitor = Some(monitor));
+    assert!(member.accept_tls(&config).read(&mut [0]).is_err());
+    site.wait(|status| {
+        let members = status.record().members;
         members.iter().any(|remark| remark.message.starts_with("down: its certificate is not for a.example"))
     });
 }
 
 #[test]
-fn connections_of_any_protocol_pass_over_tls() {
-    let (root, member) = (ca("Root", None), Member::new());
+fn tcp_listener_relays_to_tls_member() {
+    let root = ca("Root", None);
+    let member = Member::new();
     let mut site = Site::with(1, &[], None, |listener| listener.protocol = ListenerProtocol::Tcp);
-    let (ca, _) = site.know(|_, _| examples::trusted(root.pem(), String::new()));
-    site.serve_by(&[&member], |pool| {
-        (pool.protocol, pool.tls) = (PoolProtocol::Tcp, tls(ca));
+    let (ca, _) = site.add_certificate(|_, _| examples::trust_record(root.pem(), String::new()));
+    site.configure_pool(&[&member], |pool| {
+        pool.protocol = PoolProtocol::Tcp;
+        pool.tls = tls(ca);
     });
     let mut client = site.client();
-    let mut there = member.accept_by(&Arc::new(server(&root, HOST, None)));
-    there.write_all(b"220 ready\r\n").unwrap();
+    let mut upstream = member.accept_tls(&Arc::new(server(&root, HOST, None)));
+    upstream.write_all(b"220 ready\r\n").unwrap();
     client.expect("220 ready\r\n");
     client.send("hello");
-    expect(&mut there, "hello");
-    client.end();
-    assert_eq!(there.read(&mut [0]).unwrap(), 0, "it is a proper end");
-    there.write_all(b"bye").unwrap();
-    there.conn.send_close_notify();
-    there.flush().unwrap();
+    expect(&mut upstream, "hello");
+    client.shutdown_write();
+    assert_eq!(upstream.read(&mut [0]).unwrap(), 0, "the proxy sends close_notify");
+    upstream.write_all(b"bye").unwrap();
+    upstream.conn.send_close_notify();
+    upstream.flush().unwrap();
     client.expect("bye");
-    client.expect_end();
+    client.expect_eof();
 }
 
 #[test]
-fn http2_is_agreed_on_over_tls() {
-    let (root, member) = (ca("Root", None), Member::new());
+fn http2_is_negotiated_with_alpn() {
+    let root = ca("Root", None);
+    let member = Member::new();
     let mut site = Site::new(&[]);
-    let (ca, _) = site.know(|_, _| examples::trusted(root.pem(), String::new()));
-    site.serve_by(&[&member], |pool| {
-        (pool.protocol, pool.tls) = (PoolProtocol::H2, tls(ca));
+    let (ca, _) = site.add_certificate(|_, _| examples::trust_record(root.pem(), String::new()));
+    site.configure_pool(&[&member], |pool| {
+        pool.protocol = PoolProtocol::H2;
+        pool.tls = tls(ca);
     });
     let mut config = server(&root, HOST, None);
     config.alpn_protocols = vec![b"h2".to_vec()];
     let listener = member.into_listener();
-    let (done, is_done) = oneshot::channel::<()>();
-    let played = async move {
+    let (done, done_receiver) = oneshot::channel::<()>();
+    let member_task = async move {
         listener.set_nonblocking(true).unwrap();
         let (stream, _) = tokio::net::TcpListener::from_std(listener).unwrap().accept().await.unwrap();
         let stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await.unwrap();
@@ -172,13 +182,13 @@ fn http2_is_agreed_on_over_tls() {
         respond.send_response(Response::new(()), true).unwrap();
         tokio::select! {
             _ = connection.accept() => {}
-            _ = is_done => {}
+            _ = done_receiver => {}
         }
     };
     thread::scope(|scope| {
         scope.spawn(|| {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            runtime.block_on(async { timeout(TIMEOUT, played).await.unwrap() });
+            runtime.block_on(async { timeout(TIMEOUT, member_task).await.unwrap() });
         });
         let mut client = site.client();
         client.send(GET);

@@ -1,4 +1,4 @@
-//! Projects that share a port or a node.
+//! Tests of projects that share a port or a node.
 
 use std::io::Write as _;
 
@@ -39,8 +39,8 @@ fn plaintext_connection_follows_each_host() {
     let mut site = Site::new(&[&default]);
     let mut client = site.client();
     assert_served(&mut client, "a.example", &default);
-    site.share("a", &a, None);
-    site.share("*.b", &b, None);
+    site.add_shared_listener("a", &a, None);
+    site.add_shared_listener("*.b", &b, None);
     site.edit(|state| {
         state.isolation.grants = [("c.example".to_owned(), "c".to_owned())].into_iter().collect()
     });
@@ -57,7 +57,7 @@ fn proxy_header_does_not_carry_over_to_another_listener() {
     let [default, a] = [(); 2].map(|()| Member::new());
     let mut site =
         Site::with(1, &[&default], None, |listener| listener.proxies = vec!["127.0.0.1".parse().unwrap()]);
-    site.share("a", &a, None);
+    site.add_shared_listener("a", &a, None);
     let mut client = site.client();
     client.send("PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n");
     assert_served(&mut client, "other.example", &default);
@@ -72,15 +72,15 @@ fn full_listener_and_full_project_delay_no_other_site() {
     let mut open = site.client();
     assert_served(&mut open, "other.example", &default);
     let _waiting = site.client();
-    site.share("a", &a, None);
-    site.share("b", &b, None);
+    site.add_shared_listener("a", &a, None);
+    site.add_shared_listener("b", &b, None);
     site.edit(|state| state.isolation.connections_max.extend([("b".to_owned(), 1)]));
     let mut first = site.client();
     assert_served(&mut first, "b.example", &b);
     for (host, reason) in [("b.example", "project_budget"), ("other.example", "connection_limit")] {
         let mut client = site.client();
         client.send(request(host));
-        client.expect_break();
+        client.expect_reset();
         assert!(site.metrics().contains(&format!("reason=\"{reason}\"}} 1")));
     }
     assert_served(&mut site.client(), "a.example", &a);
@@ -91,10 +91,10 @@ fn tls_connections_and_sessions_stay_with_their_listener() {
     for version in [&TLS12, &TLS13] {
         let [a, b] = [(); 2].map(|()| Member::new());
         let mut site = Site::with(1, &[], None, |listener| listener.protocol = ListenerProtocol::Tcp);
-        let (id, certificate) = site.know(|vault, id| examples::record(vault, id, "a.example"));
-        site.share("a", &a, Some(id));
-        site.share("b", &b, Some(id));
-        let config = tls::clients(&certificate, version);
+        let (id, certificate) = site.add_certificate(|vault, id| examples::record(vault, id, "a.example"));
+        site.add_shared_listener("a", &a, Some(id));
+        site.add_shared_listener("b", &b, Some(id));
+        let config = tls::client_config(&certificate, version);
         let visit = |site: &Site, member| {
             let mut client = tls::connect(site, &config);
             client.write_all(request("a.example").as_bytes()).unwrap();
@@ -119,10 +119,10 @@ fn tls_connections_and_sessions_stay_with_their_listener() {
 fn udp_flow_leaves_a_member_whose_address_becomes_a_node() {
     let member = Member::new().restricted();
     let backup = Member::backup();
-    let sockets = [member.datagrams(), backup.datagrams()];
+    let sockets = [member.bind_udp(), backup.bind_udp()];
     let mut site = Site::with(1, &[], None, |listener| listener.protocol = ListenerProtocol::Udp);
-    site.serve_by(&[&member, &backup], |pool| pool.protocol = PoolProtocol::Udp);
-    let client = site.sender();
+    site.configure_pool(&[&member, &backup], |pool| pool.protocol = PoolProtocol::Udp);
+    let client = site.udp_client();
     client.send(b"1").unwrap();
     assert_eq!(sockets[0].recv(&mut [0]).unwrap(), 1);
     let address = site.address.ip();

@@ -1,4 +1,4 @@
-//! A load balancer whose clients and members the test plays itself, one step after the other.
+//! The test fixture: a running load balancer whose clients and members the test drives step by step.
 
 use std::{
     collections::BTreeMap,
@@ -28,13 +28,13 @@ use crate::{
         handling::PersistenceRecord,
         keys::{self, Kind},
         records::{
-            BalancerRecord, CertificateRecord, ListenerRecord, MemberRecord, MonitorRecord, PoolRecord,
-            ShownRecord,
+            BalancerRecord, CertificateRecord, ListenerRecord, ListenerTlsRecord, MemberRecord,
+            MonitorRecord, PoolRecord,
         },
     },
     plan::{Plan, examples},
-    reports::{Reports, Seen},
-    workers::Crew,
+    reports::{NodeStatus, Reports},
+    workers::WorkerPool,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -42,29 +42,29 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// One listener with one pool, and the threads that serve them.
 pub(super) struct Site {
     pub(super) address: SocketAddr,
-    wanted: DesiredState,
+    desired: DesiredState,
     pool: (Uuid, PoolRecord),
     plan: Arc<Plan>,
     plans: watch::Sender<Arc<Plan>>,
-    news: watch::Receiver<Seen>,
+    status: watch::Receiver<NodeStatus>,
     metrics: Registry,
     draining: CancellationToken,
-    crew: JoinHandle<Result<(), String>>,
+    coordinator: JoinHandle<Result<(), String>>,
     runtime: Runtime,
-    /// Ends the threads with the test.
-    _end: DropGuard,
-    /// Keeps the port, so that no other test gets it.
+    /// Stops the threads when the test ends.
+    _shutdown_guard: DropGuard,
+    /// Reserves the port against other tests.
     _port: Socket,
 }
 
-/// A server of a pool.
+/// A pool member with a listening socket.
 pub(super) struct Member {
     listener: TcpListener,
     address: SocketAddr,
     record: MemberRecord,
 }
 
-/// A connection of which the test has the other end.
+/// The test's end of a client or member connection.
 pub(super) struct Peer(TcpStream);
 
 fn peer(stream: TcpStream) -> Peer {
@@ -80,27 +80,28 @@ impl Site {
         Self::with(1, members, None, |_| {})
     }
 
-    /// A site with as many workers, whose listener `adapt` changes.
+    /// A site with `workers` workers. `configure` adjusts its listener.
     pub(super) fn with(
         workers: usize,
         members: &[&Member],
         monitor: Option<MonitorRecord>,
-        adapt: impl FnOnce(&mut ListenerRecord),
+        configure: impl FnOnce(&mut ListenerRecord),
     ) -> Self {
-        Self::build(u32::MAX, workers, members, monitor, adapt)
+        Self::build(u32::MAX, workers, members, monitor, configure)
     }
 
-    /// A site of a process that may have no more clients.
-    pub(super) fn small(clients_max: u32, members: &[&Member]) -> Self {
+    /// A site whose process is limited to `clients_max` connections.
+    pub(super) fn with_process_limit(clients_max: u32, members: &[&Member]) -> Self {
         Self::build(clients_max, 1, members, None, |_| {})
     }
 
-    /// Another machine of the same cluster: it has the same keys and records, and listens at a port of its own.
-    pub(super) fn another(&self) -> Self {
+    /// A second node of the same cluster, with the same keys and records but its own port.
+    pub(super) fn second_node(&self) -> Self {
         let mut other = Self::new(&[]);
         let port = other.address.port();
-        (other.wanted, other.pool) = (self.wanted.clone(), self.pool.clone());
-        other.plan = Arc::new(Plan::opening_by(Arc::clone(&self.plan.vault)));
+        other.desired = self.desired.clone();
+        other.pool = self.pool.clone();
+        other.plan = Arc::new(Plan::initial(Arc::clone(&self.plan.vault)));
         other.change(|listener| listener.port = port);
         other
     }
@@ -110,7 +111,7 @@ impl Site {
         workers: usize,
         members: &[&Member],
         monitor: Option<MonitorRecord>,
-        adapt: impl FnOnce(&mut ListenerRecord),
+        configure: impl FnOnce(&mut ListenerRecord),
     ) -> Self {
         let port = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         port.set_reuse_port(true).unwrap();
@@ -119,117 +120,127 @@ impl Site {
         port.set_reuse_address(true).unwrap();
         let address = port.local_addr().unwrap().as_socket().unwrap();
 
-        let (balancer, pool) = (Uuid::now_v7(), Uuid::now_v7());
-        let mut wanted = DesiredState::default();
+        let balancer = Uuid::now_v7();
+        let pool = Uuid::now_v7();
+        let mut desired = DesiredState::default();
         let record = BalancerRecord { address: Some(address.ip()), ..examples::balancer() };
-        wanted.balancers.insert(balancer, record);
+        desired.balancers.insert(balancer, record);
         let mut listener = examples::listener(balancer, address.port(), Some(pool));
-        adapt(&mut listener);
-        wanted.listeners.insert(Uuid::now_v7(), listener);
+        configure(&mut listener);
+        desired.listeners.insert(Uuid::now_v7(), listener);
 
-        let (reports, draining, mut metrics) =
-            (Reports::default(), CancellationToken::new(), Registry::default());
+        let reports = Reports::default();
+        let draining = CancellationToken::new();
+        let mut metrics = Registry::default();
         let (plans, receiver) = watch::channel(Arc::new(Plan::default()));
-        let crew =
-            Crew::new(workers, clients_max, &Default::default(), reports.clone(), &mut metrics).unwrap();
-        let run = crew.run(receiver, Duration::from_secs(10), draining.clone());
-        let crew = thread::spawn(move || {
+        let worker_pool =
+            WorkerPool::new(workers, clients_max, &Default::default(), reports.clone(), &mut metrics)
+                .unwrap();
+        let run = worker_pool.run(receiver, Duration::from_secs(10), draining.clone());
+        let coordinator = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(run).map_err(|error| error.to_string())
         });
         let mut site = Self {
             address,
-            wanted,
+            desired,
             pool: (pool, PoolRecord { monitor, ..examples::pool(balancer) }),
-            plan: Arc::new(Plan::opening_by(Arc::new(certificates::examples::vault()))),
+            plan: Arc::new(Plan::initial(Arc::new(certificates::examples::vault()))),
             plans,
-            news: reports.subscribe(),
+            status: reports.subscribe(),
             metrics,
-            _end: draining.clone().drop_guard(),
+            _shutdown_guard: draining.clone().drop_guard(),
             draining,
-            crew,
+            coordinator,
             runtime: Builder::new_current_thread().enable_all().build().unwrap(),
             _port: port,
         };
-        site.serve(members);
+        site.set_members(members);
         site
     }
 
-    /// Has these members serve from now on.
-    pub(super) fn serve(&mut self, members: &[&Member]) {
+    /// Replaces the pool's members, and waits until the change is applied.
+    pub(super) fn set_members(&mut self, members: &[&Member]) {
         let members: BTreeMap<_, _> =
             members.iter().map(|member| (member.address, member.record.clone())).collect();
         let (id, record) = self.pool.clone();
-        self.wanted.pools.insert(id, Arc::new(DesiredPool { record: Some(record), members }));
-        self.follow();
+        self.desired.pools.insert(id, Arc::new(DesiredPool { record: Some(record), members }));
+        self.apply();
     }
 
-    /// The same, with another record of their pool.
-    pub(super) fn serve_by(&mut self, members: &[&Member], adapt: impl FnOnce(&mut PoolRecord)) {
-        adapt(&mut self.pool.1);
-        self.serve(members);
+    /// Like [`serve`](Self::serve), but also changes the pool's record.
+    pub(super) fn configure_pool(&mut self, members: &[&Member], configure: impl FnOnce(&mut PoolRecord)) {
+        configure(&mut self.pool.1);
+        self.set_members(members);
     }
 
-    /// Has the machine know a certificate; returns its id and its text.
-    pub(super) fn know(&mut self, make: impl FnOnce(&Vault, Uuid) -> CertificateRecord) -> (Uuid, String) {
+    /// Adds a certificate record. Returns its ID and PEM chain.
+    pub(super) fn add_certificate(
+        &mut self,
+        build: impl FnOnce(&Vault, Uuid) -> CertificateRecord,
+    ) -> (Uuid, String) {
         let id = Uuid::now_v7();
-        let record = make(&self.plan.vault, id);
+        let record = build(&self.plan.vault, id);
         let certificate = record.chain.clone();
-        self.wanted.certificates.insert(id, Arc::new(record));
+        self.desired.certificates.insert(id, Arc::new(record));
         (id, certificate)
     }
 
-    /// Has the listener speak TLS, and show a new certificate for this host; returns that.
-    pub(super) fn show(&mut self, host: &str) -> String {
-        let (id, certificate) = self.know(|vault, id| certificates::examples::record(vault, id, host));
-        for listener in self.wanted.listeners.values_mut() {
-            let tls = listener.certificates.take().map(|shown| shown.tls).unwrap_or_default();
-            listener.certificates = Some(ShownRecord { default: id, by_host: Vec::new(), tls });
+    /// Enables TLS on the listeners with a new certificate for `host`, and returns its PEM chain.
+    pub(super) fn enable_tls(&mut self, host: &str) -> String {
+        let (id, certificate) =
+            self.add_certificate(|vault, id| certificates::examples::record(vault, id, host));
+        for listener in self.desired.listeners.values_mut() {
+            let tls = listener.certificates.take().map(|record| record.tls).unwrap_or_default();
+            listener.certificates = Some(ListenerTlsRecord { default: id, by_host: Vec::new(), tls });
         }
-        self.follow();
+        self.apply();
         certificate
     }
 
-    /// Changes the listener.
+    /// Changes the listener, and waits until the change is applied.
     pub(super) fn change(&mut self, change: impl FnOnce(&mut ListenerRecord)) {
-        if let Some(listener) = self.wanted.listeners.values_mut().next() {
+        if let Some(listener) = self.desired.listeners.values_mut().next() {
             change(listener);
         }
-        self.follow();
+        self.apply();
     }
 
-    /// Has clients come back to their members in this way.
-    pub(super) fn bind_clients(&mut self, persistence: PersistenceRecord, members: &[&Member]) {
+    /// Sets the pool's session persistence and members.
+    pub(super) fn set_persistence(&mut self, persistence: PersistenceRecord, members: &[&Member]) {
         self.pool.1.persistence = Some(persistence);
-        self.serve(members);
+        self.set_members(members);
     }
 
-    /// One more pool of these members, for policies.
+    /// Adds a pool for policies to forward to.
     pub(super) fn add_pool(&mut self, members: &[&Member]) -> Uuid {
         let id = Uuid::now_v7();
         let members = members.iter().map(|member| (member.address, member.record.clone())).collect();
         let pool = DesiredPool { record: Some(self.pool.1.clone()), members };
-        self.wanted.pools.insert(id, Arc::new(pool));
-        self.follow();
+        self.desired.pools.insert(id, Arc::new(pool));
+        self.apply();
         id
     }
 
-    /// Has the machine know a record of a listener as it is stored; `None`: of the one that there is.
+    /// Applies a raw stored listener record. If `id` is `None`, it replaces the existing listener.
     pub(super) fn put_listener(&mut self, id: Option<Uuid>, value: &str) -> Uuid {
-        let id = id.or_else(|| self.wanted.listeners.keys().next().copied()).unwrap();
-        self.wanted.put(&keys::object(Kind::Listener, "shop", id), value.as_bytes());
-        self.follow();
+        let id = id.or_else(|| self.desired.listeners.keys().next().copied()).unwrap();
+        self.desired.put(&keys::object(Kind::Listener, "shop", id), value.as_bytes());
+        self.apply();
         id
     }
 
-    /// Adds a listener of a project for `PROJECT.example` on the same port.
-    pub(super) fn share(&mut self, project: &str, member: &Member, certificate: Option<Uuid>) {
+    /// Adds a listener on the same port, owned by `project`, for the host `PROJECT.example`.
+    pub(super) fn add_shared_listener(&mut self, project: &str, member: &Member, certificate: Option<Uuid>) {
         let balancer = Uuid::now_v7();
         let pool = self.add_pool(&[member]);
         let mut listener = examples::listener(balancer, self.address.port(), Some(pool));
         listener.handling.host_names = vec![format!("{project}.example")];
-        listener.certificates =
-            certificate.map(|default| ShownRecord { default, by_host: Vec::new(), tls: Default::default() });
+        listener.certificates = certificate.map(|default| ListenerTlsRecord {
+            default,
+            by_host: Vec::new(),
+            tls: Default::default(),
+        });
         let record = BalancerRecord { address: Some(self.address.ip()), ..examples::balancer() };
         self.edit(|state| {
             state.balancers.insert(balancer, record);
@@ -239,45 +250,44 @@ impl Site {
     }
 
     pub(super) fn edit(&mut self, change: impl FnOnce(&mut DesiredState)) {
-        change(&mut self.wanted);
-        self.follow();
+        change(&mut self.desired);
+        self.apply();
     }
 
-    /// Deletes the listener.
-    pub(super) fn close(&mut self) {
-        self.wanted.listeners.clear();
-        self.follow();
+    pub(super) fn delete_listener(&mut self) {
+        self.desired.listeners.clear();
+        self.apply();
     }
 
-    fn follow(&mut self) {
-        let version = Version(self.wanted.version.0 + 1);
-        self.wanted.version = version;
-        self.plan = Arc::new(self.plan.next(&self.wanted));
+    fn apply(&mut self) {
+        let version = Version(self.desired.version.0 + 1);
+        self.desired.version = version;
+        self.plan = Arc::new(self.plan.next(&self.desired));
         self.plans.send_replace(Arc::clone(&self.plan));
-        self.wait(|seen| seen.record().version == version);
+        self.wait(|status| status.record().version == version);
     }
 
-    /// Waits until the machine tells this of itself.
-    pub(super) fn wait(&mut self, is_so: impl FnMut(&Seen) -> bool) {
-        let news = &mut self.news;
-        let told = async { timeout(TIMEOUT, news.wait_for(is_so)).await.unwrap().map(drop) };
-        self.runtime.block_on(told).unwrap();
+    /// Waits until the node's status satisfies `predicate`.
+    pub(super) fn wait(&mut self, predicate: impl FnMut(&NodeStatus) -> bool) {
+        let status = &mut self.status;
+        let wait = async { timeout(TIMEOUT, status.wait_for(predicate)).await.unwrap().map(drop) };
+        self.runtime.block_on(wait).unwrap();
     }
 
-    /// Has the process end.
-    pub(super) fn begin_to_drain(&self) {
+    /// Starts a graceful shutdown.
+    pub(super) fn start_drain(&self) {
         self.draining.cancel();
     }
 
-    /// The same; returns when no new client is let in.
+    /// Starts a graceful shutdown, and waits until connections are refused.
     pub(super) fn drain(&self) {
-        self.begin_to_drain();
+        self.start_drain();
         while TcpStream::connect(self.address).is_ok() {}
     }
 
-    /// Waits for the end of all threads.
+    /// Waits for all threads to exit.
     pub(super) fn join(self) {
-        assert_eq!(self.crew.join().unwrap(), Ok(()));
+        assert_eq!(self.coordinator.join().unwrap(), Ok(()));
     }
 
     pub(super) fn metrics(&self) -> String {
@@ -286,8 +296,7 @@ impl Site {
         text
     }
 
-    /// A client that sends datagrams.
-    pub(super) fn sender(&self) -> UdpSocket {
+    pub(super) fn udp_client(&self) -> UdpSocket {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.connect(self.address).unwrap();
@@ -298,7 +307,7 @@ impl Site {
         peer(TcpStream::connect(self.address).unwrap())
     }
 
-    /// A head as members get it, of which the client has sent the rest.
+    /// Completes `head` with the forwarding headers that the member receives.
     pub(super) fn forwarded(&self, head: &str) -> String {
         let port = self.address.port();
         format!(
@@ -310,7 +319,7 @@ impl Site {
 impl Member {
     pub(super) fn new() -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        // It holds for those that wait for a connection as well.
+        // The read timeout also applies to `accept`.
         SockRef::from(&listener).set_read_timeout(Some(TIMEOUT)).unwrap();
         let address = listener.local_addr().unwrap();
         Self { listener, address, record: examples::member() }
@@ -322,37 +331,35 @@ impl Member {
         Self { record: MemberRecord { is_backup: true, ..member.record }, ..member }
     }
 
-    /// Where it listens, for a test that does not speak HTTP/1.1.
+    /// The listening socket, for tests of protocols other than HTTP/1.1.
     pub(super) fn into_listener(self) -> TcpListener {
         self.listener
     }
 
-    /// The same member, as if a project's editor had added it.
+    /// Marks the member as added by a project's editor instead of an operator.
     pub(super) fn restricted(mut self) -> Self {
         self.record.is_restricted = true;
         self
     }
 
-    /// The same member with another weight.
-    pub(super) fn weighing(mut self, weight: u16) -> Self {
+    pub(super) fn with_weight(mut self, weight: u16) -> Self {
         self.record.weight = weight;
         self
     }
 
-    /// The same member, which is checked at another port.
-    pub(super) fn checked_at(mut self, port: u16) -> Self {
+    pub(super) fn with_monitor_port(mut self, port: u16) -> Self {
         self.record.monitor_port = Some(port);
         self
     }
 
-    /// Where the member gets datagrams.
-    pub(super) fn datagrams(&self) -> UdpSocket {
+    /// Binds a UDP socket to the member's address.
+    pub(super) fn bind_udp(&self) -> UdpSocket {
         let socket = UdpSocket::bind(self.address).unwrap();
         socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     }
 
-    /// The next connection.
+    /// Accepts the next connection from the proxy.
     pub(super) fn accept(&self) -> Peer {
         peer(self.listener.accept().unwrap().0)
     }
@@ -363,24 +370,24 @@ impl Peer {
         self.0.write_all(data.as_ref()).unwrap();
     }
 
-    /// Waits for just this.
+    /// Asserts that exactly `data` is received next.
     #[track_caller]
     pub(super) fn expect(&mut self, data: impl AsRef<[u8]>) {
         let data = data.as_ref();
-        let mut arrived = vec![0; data.len()];
+        let mut received = vec![0; data.len()];
         let mut bytes = 0;
-        while bytes < arrived.len() {
-            match self.0.read(&mut arrived[bytes..]) {
+        while bytes < received.len() {
+            match self.0.read(&mut received[bytes..]) {
                 Ok(0) | Err(_) => break,
-                Ok(more) => bytes += more,
+                Ok(read) => bytes += read,
             }
         }
-        let shown = |data: &[u8]| String::from_utf8_lossy(&data[..data.len().min(2_000)]).into_owned();
-        assert_eq!(shown(&arrived[..bytes]), shown(data));
-        assert!(arrived == data, "it differs behind the first 2,000 bytes");
+        let preview = |data: &[u8]| String::from_utf8_lossy(&data[..data.len().min(2_000)]).into_owned();
+        assert_eq!(preview(&received[..bytes]), preview(data));
+        assert!(received == data, "the data differs after the first 2,000 bytes");
     }
 
-    /// Waits for a head, and returns it.
+    /// Reads an HTTP message head.
     pub(super) fn head(&mut self) -> String {
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
@@ -391,40 +398,39 @@ impl Peer {
         String::from_utf8(head).unwrap()
     }
 
-    /// Waits until the other end sends no more.
+    /// Asserts that the other end closes its write side.
     #[track_caller]
-    pub(super) fn expect_end(&mut self) {
+    pub(super) fn expect_eof(&mut self) {
         assert_eq!(self.0.read(&mut [0]).unwrap(), 0);
     }
 
-    /// Waits until the other end breaks the connection off.
+    /// Asserts that the other end resets the connection.
     #[track_caller]
-    pub(super) fn expect_break(&mut self) {
+    pub(super) fn expect_reset(&mut self) {
         assert_eq!(self.0.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     }
 
-    /// The port from which it is connected.
+    /// The local port.
     pub(super) fn port(&self) -> u16 {
         self.0.local_addr().unwrap().port()
     }
 
-    /// Breaks the connection off.
-    pub(super) fn break_off(self) {
+    /// Closes the connection with a reset.
+    pub(super) fn reset(self) {
         SockRef::from(&self.0).set_linger(Some(Duration::ZERO)).unwrap();
     }
 
-    /// Sends no more, and still reads.
-    pub(super) fn end(&self) {
+    pub(super) fn shutdown_write(&self) {
         self.0.shutdown(Shutdown::Write).unwrap();
     }
 
-    /// The connection itself, for a test that puts something over it.
+    /// The underlying socket, for tests that run another protocol over it.
     pub(super) fn into_stream(self) -> TcpStream {
         self.0
     }
 
-    /// The same connection for another thread.
-    pub(super) fn twin(&self) -> Self {
+    /// A second handle to the connection, for use on another thread.
+    pub(super) fn duplicate(&self) -> Self {
         Self(self.0.try_clone().unwrap())
     }
 }

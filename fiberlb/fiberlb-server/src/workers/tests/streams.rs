@@ -1,4 +1,4 @@
-//! Connections whose protocol nobody here knows.
+//! Tests of TCP listeners.
 
 use std::thread;
 
@@ -13,93 +13,96 @@ fn site(members: &[&Member]) -> Site {
     Site::with(1, members, None, tcp)
 }
 
-/// As much as needs pipes, and differs everywhere.
+/// A non-repeating payload that is large enough to be spliced.
 fn data() -> Vec<u8> {
     (0..2_000_000_u32).flat_map(u32::to_le_bytes).collect()
 }
 
 #[test]
-fn either_side_may_speak_first() {
+fn member_may_send_first() {
     let member = Member::new();
     let site = site(&[&member]);
     let mut client = site.client();
-    let mut there = member.accept();
-    there.send("220 ready\r\n");
+    let mut upstream = member.accept();
+    upstream.send("220 ready\r\n");
     client.expect("220 ready\r\n");
-    for word in ["one", "two"] {
-        client.send(word);
-        there.expect(word);
-        there.send(word);
-        client.expect(word);
+    for message in ["one", "two"] {
+        client.send(message);
+        upstream.expect(message);
+        upstream.send(message);
+        client.expect(message);
     }
     drop(client);
-    there.expect_end();
+    upstream.expect_eof();
 }
 
 #[test]
-fn each_direction_ends_by_itself_with_all_of_its_data() {
-    let (member, data) = (Member::new(), &data());
+fn half_close_is_propagated_after_all_data() {
+    let member = Member::new();
+    let data = &data();
     let site = site(&[&member]);
     let mut client = site.client();
-    let mut there = member.accept();
+    let mut upstream = member.accept();
     thread::scope(|scope| {
-        let mut sender = client.twin();
+        let mut sender = client.duplicate();
         scope.spawn(move || {
             sender.send(data);
-            sender.end();
+            sender.shutdown_write();
         });
-        there.expect(data);
-        there.expect_end();
+        upstream.expect(data);
+        upstream.expect_eof();
     });
     thread::scope(|scope| {
-        let mut sender = there.twin();
+        let mut sender = upstream.duplicate();
         scope.spawn(move || {
             sender.send(data);
-            sender.end();
+            sender.shutdown_write();
         });
         client.expect(data);
-        client.expect_end();
+        client.expect_eof();
     });
 }
 
 #[test]
-fn large_data_passes_both_ways_at_once() {
-    let (member, data) = (Member::new(), &data());
+fn large_transfer_is_full_duplex() {
+    let member = Member::new();
+    let data = &data();
     let site = site(&[&member]);
     let mut client = site.client();
-    let mut there = member.accept();
+    let mut upstream = member.accept();
     thread::scope(|scope| {
-        for mut sender in [client.twin(), there.twin()] {
+        for mut sender in [client.duplicate(), upstream.duplicate()] {
             scope.spawn(move || sender.send(data));
         }
-        scope.spawn(|| there.expect(data));
+        scope.spawn(|| upstream.expect(data));
         client.expect(data);
     });
 }
 
 #[test]
-fn connection_that_one_side_breaks_off_is_broken_off_on_the_other() {
+fn reset_is_propagated_both_ways() {
     let member = Member::new();
     let site = site(&[&member]);
     let mut client = site.client();
-    member.accept().break_off();
-    client.expect_break();
+    member.accept().reset();
+    client.expect_reset();
     let client = site.client();
-    let mut there = member.accept();
-    client.break_off();
-    there.expect_break();
+    let mut upstream = member.accept();
+    client.reset();
+    upstream.expect_reset();
 }
 
 #[test]
-fn another_member_gets_what_the_first_one_does_not_take() {
-    let (first, second) = (Member::new(), Member::backup());
+fn refused_connection_fails_over() {
+    let first = Member::new();
+    let second = Member::backup();
     let site = site(&[&first, &second]);
     drop(first);
     let mut client = site.client();
     client.send("hello");
-    let mut there = second.accept();
-    there.expect("hello");
-    there.send("you");
+    let mut upstream = second.accept();
+    upstream.expect("hello");
+    upstream.send("you");
     client.expect("you");
     let metrics = site.metrics();
     let retries = metrics.lines().find(|line| line.starts_with("fiberlb_retries_total{"));
@@ -107,51 +110,52 @@ fn another_member_gets_what_the_first_one_does_not_take() {
 }
 
 #[test]
-fn client_for_whom_nobody_is_there_is_told_by_an_error() {
+fn empty_pool_resets_client() {
     let site = site(&[]);
-    site.client().expect_break();
+    site.client().expect_reset();
 }
 
 #[test]
-fn client_with_too_many_connections_gets_no_more_of_them() {
+fn per_client_limit_closes_extra_connection() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| {
         tcp(listener);
         listener.handling.client_connections_max = 1;
     });
     let mut client = site.client();
-    let mut there = member.accept();
-    site.client().expect_end();
+    let mut upstream = member.accept();
+    site.client().expect_eof();
     client.send("still here");
-    there.expect("still here");
+    upstream.expect("still here");
 }
 
 #[test]
-fn silent_connection_is_broken_off_in_time() {
+fn idle_connection_is_reset_after_timeout() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| {
         tcp(listener);
         listener.member_data_timeout_ms = 50;
     });
     let mut client = site.client();
-    let mut there = member.accept();
-    client.expect_break();
-    there.expect_break();
+    let mut upstream = member.accept();
+    client.expect_reset();
+    upstream.expect_reset();
 }
 
 #[test]
-fn connection_stays_with_a_member_that_goes() {
-    let (old, new) = (Member::new(), Member::new());
+fn connection_survives_removal_of_member_and_listener() {
+    let old = Member::new();
+    let new = Member::new();
     let mut site = site(&[&old]);
     let mut client = site.client();
-    let mut there = old.accept();
-    site.serve(&[&new]);
+    let mut upstream = old.accept();
+    site.set_members(&[&new]);
     let mut other = site.client();
     other.send("to the new one");
     new.accept().expect("to the new one");
     client.send("to the old one");
-    there.expect("to the old one");
-    site.close();
-    there.send("still here");
+    upstream.expect("to the old one");
+    site.delete_listener();
+    upstream.send("still here");
     client.expect("still here");
 }

@@ -1,4 +1,4 @@
-//! How long clients and members wait for each other, and what becomes of requests meanwhile.
+//! Tests of client and member timeouts, and the retries that they cause.
 
 use std::{
     io::{Read as _, Write as _},
@@ -16,108 +16,116 @@ const GET: &str = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
 const POST: &str = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi";
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
 
-/// The member hangs, and its time-out is far away.
+/// The member hangs, and is marked down long before its timeout.
 #[test]
-fn request_goes_on_when_its_member_is_found_down_if_that_does_no_harm() {
-    let [checked, well] = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-    let [first_at, second_at] = [&checked, &well].map(|checked| checked.local_addr().unwrap().port());
-    let (first, second) = (Member::new().checked_at(first_at), Member::backup().checked_at(second_at));
+fn only_safe_request_fails_over_when_member_is_marked_down() {
+    let first_monitor = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let second_monitor = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+    let first_port = first_monitor.local_addr().unwrap().port();
+    let second_port = second_monitor.local_addr().unwrap().port();
+    let first = Member::new().with_monitor_port(first_port);
+    let second = Member::backup().with_monitor_port(second_port);
     let monitor = MonitorRecord {
         interval_ms: 100,
         timeout_ms: 1_000,
         rise: 1,
         fall: 1,
         check: CheckRecord::Tcp,
-        about: Default::default(),
+        common: Default::default(),
     };
     let site = Site::with(1, &[&first, &second], Some(monitor), |_| {});
     while !site.metrics().contains("state=\"up\"} 2") {
         yield_now();
     }
-    let (mut harmless, mut other) = (site.client(), site.client());
-    harmless.send(GET);
+    let mut get_client = site.client();
+    let mut post_client = site.client();
+    get_client.send(GET);
     let mut hung = first.accept();
     assert!(hung.head().starts_with("GET / "));
-    other.send(POST);
+    post_client.send(POST);
     let mut busy = first.accept();
     assert!(busy.head().starts_with("POST / "));
-    drop(checked);
-    let mut there = second.accept();
-    assert!(there.head().starts_with("GET / "));
-    there.send(OK);
-    harmless.expect(OK);
+    drop(first_monitor);
+    let mut upstream = second.accept();
+    assert!(upstream.head().starts_with("GET / "));
+    upstream.send(OK);
+    get_client.expect(OK);
     busy.send(OK);
-    other.expect(OK);
+    post_client.expect(OK);
 }
 
 #[test]
-fn request_that_members_leave_unanswered_goes_to_one_more_and_not_for_long() {
-    // The kernel takes what they are sent.
+fn request_that_members_leave_unanswered_is_retried_once() {
+    // The members never call `accept`, but the kernel still receives the request.
     let members = [Member::new(), Member::new(), Member::new()];
-    let silence = Duration::from_secs(1);
+    let member_timeout = Duration::from_secs(1);
     let site = Site::with(1, &members.each_ref(), None, |listener| {
-        (listener.member_data_timeout_ms, listener.member_connect_timeout_ms) = (1_000, 100);
+        listener.member_data_timeout_ms = 1_000;
+        listener.member_connect_timeout_ms = 100;
     });
-    let (mut client, begun) = (site.client(), Instant::now());
+    let mut client = site.client();
+    let started_at = Instant::now();
     client.send(GET);
     client.expect(Reply::GatewayTimeout.bytes());
-    photon_testkit::budget::time("the gateway timeout", begun.elapsed(), silence * 2);
-    let (metrics, name) = (site.metrics(), "fiberlb_retries_total{");
+    photon_testkit::budget::time("the gateway timeout", started_at.elapsed(), member_timeout * 2);
+    let metrics = site.metrics();
+    let name = "fiberlb_retries_total{";
     assert!(metrics.lines().any(|line| line.starts_with(name) && line.ends_with("} 1")), "{metrics}");
 }
 
-/// The member may still make the change, after others that the client makes elsewhere.
+/// The member could still apply the write later, after the client's newer writes to another member.
 #[test]
-fn change_that_a_member_leaves_unanswered_goes_to_nobody_else() {
+fn timed_out_put_is_not_retried() {
     let members = [Member::new(), Member::new()];
     let site = Site::with(1, &members.each_ref(), None, |listener| listener.member_data_timeout_ms = 250);
     let mut client = site.client();
     client.send("PUT / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi");
     client.expect(Reply::GatewayTimeout.bytes());
-    let (metrics, name) = (site.metrics(), "fiberlb_retries_total{");
+    let metrics = site.metrics();
+    let name = "fiberlb_retries_total{";
     assert!(!metrics.lines().any(|line| line.starts_with(name) && line.ends_with("} 1")), "{metrics}");
 }
 
-/// Some servers do not know what the client waits for.
+/// Some servers ignore `Expect: 100-continue`.
 #[test]
-fn client_that_waits_for_a_word_gets_it_though_the_member_says_nothing() {
+fn proxy_sends_continue_if_member_does_not() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| listener.client_data_timeout_ms = 1_000);
     let put = "PUT / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n";
-    let word = "HTTP/1.1 100 Continue\r\n\r\n";
+    let continue_response = "HTTP/1.1 100 Continue\r\n\r\n";
     let mut client = site.client();
     client.send(put);
-    let mut there = member.accept();
-    assert!(there.head().starts_with("PUT / "));
-    client.expect(word);
+    let mut upstream = member.accept();
+    assert!(upstream.head().starts_with("PUT / "));
+    client.expect(continue_response);
     client.send("data");
-    there.expect("data");
-    there.send(OK);
+    upstream.expect("data");
+    upstream.send(OK);
     client.expect(OK);
 
     let mut silent = site.client();
     silent.send(put);
-    silent.expect(word);
-    // The member is not to blame.
+    silent.expect(continue_response);
+    // The timeout is the client's (408), not the member's (504).
     silent.expect(Reply::RequestTimeout.bytes());
 }
 
 #[test]
-fn client_that_trickles_its_data_does_not_keep_a_member() {
+fn trickled_request_body_gets_408() {
     let member = Member::new();
     let site = Site::with(1, &[&member], None, |listener| listener.client_data_timeout_ms = 250);
     let mut client = site.client();
     client.send("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1000\r\n\r\n");
-    let mut there = member.accept();
-    assert!(there.head().starts_with("POST / "));
+    let mut upstream = member.accept();
+    assert!(upstream.head().starts_with("POST / "));
     let mut client = client.into_stream();
     client.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
-    let mut answer = [0; 1_024];
-    // It is never silent for long, and each byte takes its time.
-    let answered = (0..200).find_map(|_| {
+    let mut response = [0; 1_024];
+    // One byte every 50 ms never triggers the inactivity timeout.
+    let response_len = (0..200).find_map(|_| {
         client.write_all(b"a").unwrap();
-        client.read(&mut answer).ok()
+        client.read(&mut response).ok()
     });
-    let bytes = answered.expect("it may go on for ever");
-    assert!(answer[..bytes].starts_with(b"HTTP/1.1 408 "), "{}", answer[..bytes].escape_ascii());
+    let bytes = response_len.expect("the request must time out");
+    assert!(response[..bytes].starts_with(b"HTTP/1.1 408 "), "{}", response[..bytes].escape_ascii());
 }

@@ -1,10 +1,10 @@
-//! A worker's part in listeners for UDP.
+//! A worker's UDP frontends.
 
 use std::rc::Rc;
 
 use tokio::{net::UdpSocket, task::spawn_local};
 
-use super::{Worker, keep};
+use super::{Worker, update_or_close};
 use crate::{
     plan::Plan,
     proxy::{Frontend, udp},
@@ -12,24 +12,31 @@ use crate::{
 };
 
 impl Worker {
-    /// Opens new doors before it closes old ones.
-    pub(super) fn serve_datagrams(&mut self, plan: &Plan, sockets: Vec<BoundUdp>) {
+    /// Applies a plan to the UDP frontends, opening new ones before closing old ones.
+    pub(super) fn apply_udp_plan(&mut self, plan: &Plan, sockets: Vec<BoundUdp>) {
         for (address, socket) in sockets {
-            let Some(listener) = plan.datagrams.get(&address) else { continue };
+            let Some(listener) = plan.udp_listeners.get(&address) else { continue };
             match UdpSocket::from_std(socket) {
                 Ok(socket) => {
-                    // There are several sockets if the process before this one had more workers.
+                    // A frontend has several sockets if the previous process had more workers.
                     let open = || Frontend::new(address.port(), self.routes.route(listener));
-                    let door = self.hatches.entry(address).or_insert_with(open);
-                    let served = udp::serve(socket, Rc::clone(door), door.enter(), Rc::clone(&self.worker));
-                    drop(spawn_local(served));
+                    let frontend = self.udp_frontends.entry(address).or_insert_with(open);
+                    let task = udp::serve(
+                        socket,
+                        Rc::clone(frontend),
+                        frontend.register_connection(),
+                        Rc::clone(&self.context),
+                    );
+                    drop(spawn_local(task));
                 }
                 Err(error) => {
                     tracing::error!(%address, %error, "one worker cannot receive datagrams; the others do")
                 }
             }
         }
-        let Self { worker, routes, hatches, closed, .. } = self;
-        hatches.retain(|address, door| keep(door, plan.datagrams.get(address), worker, routes, closed));
+        let Self { context, routes, udp_frontends, closed, .. } = self;
+        udp_frontends.retain(|address, frontend| {
+            update_or_close(frontend, plan.udp_listeners.get(address), context, routes, closed)
+        });
     }
 }

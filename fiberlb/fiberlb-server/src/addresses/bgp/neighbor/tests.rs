@@ -1,4 +1,4 @@
-//! The machine's side of a session, with a router that the tests play on loopback.
+//! Tests the node's side of a session against a simulated router on loopback.
 
 use photon_runtime::Takeover;
 use tokio::net::TcpListener;
@@ -7,15 +7,15 @@ use super::*;
 use crate::{addresses::bgp::status::Sessions, reports::Reports};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// 192.0.2.1, as it stands in an announcement.
+/// 192.0.2.1/32, as encoded in an UPDATE.
 const ANNOUNCED: [u8; 5] = [32, 192, 0, 2, 1];
 
-/// A router that keeps what it hears.
+/// A router that records the bytes that it receives.
 struct Router {
     listener: TcpListener,
     stream: Option<TcpStream>,
     session: Session,
-    heard: Vec<u8>,
+    received: Vec<u8>,
 }
 
 impl Router {
@@ -31,24 +31,25 @@ impl Router {
             listener: TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap(),
             stream: None,
             session: Session::new(speaker, 64_512, Duration::ZERO),
-            heard: Vec::new(),
+            received: Vec::new(),
         }
     }
 
     fn neighbor(&self, router_asn: u32, reports: &Reports) -> Neighbor {
         let router = self.listener.local_addr().unwrap();
-        let pair = Pair { own_asn: 64_512, own_id: None, hold_time_s: 9, router, router_asn, password: None };
-        let standing = SessionStatus::new(router.ip(), reports.clone(), Sessions::default());
-        Neighbor::new(pair, Connections::new(Takeover::default()), standing)
+        let peering =
+            Peering { own_asn: 64_512, own_id: None, hold_time_s: 9, router, router_asn, password: None };
+        let status = SessionStatus::new(router.ip(), reports.clone(), Sessions::default());
+        Neighbor::new(peering, Connections::new(Takeover::default()), status)
     }
 
-    /// Speaks until it has heard enough, or the other side has closed the connection.
-    async fn hear(&mut self, is_enough: impl Fn(&[u8]) -> bool) {
+    /// Runs the session until `is_enough` accepts the received bytes, or the node closes the connection.
+    async fn receive_until(&mut self, is_enough: impl Fn(&[u8]) -> bool) {
         if self.stream.is_none() {
             self.stream = Some(self.listener.accept().await.unwrap().0);
         }
         let stream = self.stream.as_ref().unwrap();
-        while !is_enough(&self.heard) {
+        while !is_enough(&self.received) {
             while !self.session.output().is_empty() {
                 stream.writable().await.unwrap();
                 match stream.try_write(self.session.output()) {
@@ -62,7 +63,7 @@ impl Router {
             match stream.try_read(&mut buffer) {
                 Ok(0) => return,
                 Ok(bytes) => {
-                    self.heard.extend(&buffer[..bytes]);
+                    self.received.extend(&buffer[..bytes]);
                     self.session.receive(&buffer[..bytes], Duration::ZERO);
                 }
                 Err(_) => {}
@@ -75,15 +76,19 @@ fn addresses(texts: &[&str]) -> Addresses {
     texts.iter().map(|text| text.parse().unwrap()).collect()
 }
 
-fn has_address(heard: &[u8]) -> bool {
-    heard.windows(ANNOUNCED.len()).any(|piece| piece == ANNOUNCED)
+fn has_address(received: &[u8]) -> bool {
+    received.windows(ANNOUNCED.len()).any(|piece| piece == ANNOUNCED)
 }
 
-/// Both sides work until the router's is done.
-async fn until(neighbor: &mut Neighbor, known: &watch::Receiver<Addresses>, done: impl Future<Output = ()>) {
+/// Runs the neighbor until `done` completes.
+async fn run_until(
+    neighbor: &mut Neighbor,
+    routes: &watch::Receiver<Addresses>,
+    done: impl Future<Output = ()>,
+) {
     let both = async {
         tokio::select! {
-            never = neighbor.run(known.clone()) => match never {},
+            never = neighbor.run(routes.clone()) => match never {},
             () = done => {}
         }
     };
@@ -91,113 +96,123 @@ async fn until(neighbor: &mut Neighbor, known: &watch::Receiver<Addresses>, done
 }
 
 #[tokio::test]
-async fn router_learns_of_an_address_and_of_the_end() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn router_receives_announcement_and_shutdown() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut neighbor = router.neighbor(64_513, &reports);
-    let (wanted, known) = watch::channel(Addresses::new());
-    until(&mut neighbor, &known, router.hear(|heard| heard.len() > 60)).await;
-    assert!(!has_address(&router.heard));
-    wanted.send_replace(addresses(&["192.0.2.1"]));
-    until(&mut neighbor, &known, router.hear(has_address)).await;
+    let (routes_tx, routes) = watch::channel(Addresses::new());
+    run_until(&mut neighbor, &routes, router.receive_until(|received| received.len() > 60)).await;
+    assert!(!has_address(&router.received));
+    routes_tx.send_replace(addresses(&["192.0.2.1"]));
+    run_until(&mut neighbor, &routes, router.receive_until(has_address)).await;
     let record = reports.subscribe().borrow().record();
     assert_eq!(record.routers[&neighbor.address()].message, "up");
 
     neighbor.end();
-    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
+    timeout(TIMEOUT, router.receive_until(|_| false)).await.unwrap();
     let end = router.session.end().unwrap().to_string();
-    assert!(end.contains(FAREWELL), "{end}");
+    assert!(end.contains(SHUTDOWN_MESSAGE), "{end}");
 }
 
 #[tokio::test]
-async fn next_process_goes_on_and_the_router_notices_nothing() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn handover_keeps_session_established() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut old = router.neighbor(64_513, &reports);
-    let told = addresses(&["192.0.2.1"]);
-    let (wanted, known) = watch::channel(told.clone());
-    until(&mut old, &known, router.hear(has_address)).await;
-    old.lines.give();
-    let (_, left) = old.hand_over(&told).unwrap();
-    let stream = old.talk.take().unwrap().stream.as_fd().try_clone_to_owned().unwrap();
+    let advertised = addresses(&["192.0.2.1"]);
+    let (routes_tx, routes) = watch::channel(advertised.clone());
+    run_until(&mut old, &routes, router.receive_until(has_address)).await;
+    old.connections.mark_handed_over();
+    let (_, handover) = old.hand_over(&advertised).unwrap();
+    let stream = old.active.take().unwrap().stream.as_fd().try_clone_to_owned().unwrap();
     drop(old);
 
     let mut new = router.neighbor(64_513, &reports);
-    assert!(new.resume(stream.into(), left, &told));
-    wanted.send_replace(addresses(&["192.0.2.1", "192.0.2.2"]));
-    router.heard.clear();
-    until(&mut new, &known, router.hear(|heard| heard.ends_with(&[32, 192, 0, 2, 2]))).await;
-    assert!(!has_address(&router.heard), "it knew that one already");
+    assert!(new.resume(stream.into(), handover, &advertised));
+    routes_tx.send_replace(addresses(&["192.0.2.1", "192.0.2.2"]));
+    router.received.clear();
+    run_until(&mut new, &routes, router.receive_until(|received| received.ends_with(&[32, 192, 0, 2, 2])))
+        .await;
+    assert!(!has_address(&router.received), "the route should not be announced again");
     assert!(router.session.is_established());
 }
 
 #[tokio::test]
-async fn router_hears_the_last_news_before_the_next_process_has_the_session() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn handover_flushes_pending_updates() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut old = router.neighbor(64_513, &reports);
-    let (_wanted, known) = watch::channel(addresses(&["192.0.2.1"]));
-    until(&mut old, &known, router.hear(has_address)).await;
-    old.lines.give();
+    let (_routes_tx, routes) = watch::channel(addresses(&["192.0.2.1"]));
+    run_until(&mut old, &routes, router.receive_until(has_address)).await;
+    old.connections.mark_handed_over();
     assert!(old.hand_over(&addresses(&["192.0.2.1", "192.0.2.2"])).is_some());
-    timeout(TIMEOUT, router.hear(|heard| heard.ends_with(&[32, 192, 0, 2, 2]))).await.unwrap();
-    assert!(router.heard.ends_with(&[32, 192, 0, 2, 2]));
+    timeout(TIMEOUT, router.receive_until(|received| received.ends_with(&[32, 192, 0, 2, 2]))).await.unwrap();
+    assert!(router.received.ends_with(&[32, 192, 0, 2, 2]));
 }
 
-/// The router has ended the session while the next process was starting, which has the connection of before.
+/// Simulates a reconnect while the successor was starting, so that the successor has only the earlier
+/// connection.
 #[tokio::test]
-async fn session_of_which_the_next_process_does_not_know_ends_with_the_old_one() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn session_opened_after_socket_handover_is_closed() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut old = router.neighbor(64_513, &reports);
-    old.lines.give();
-    let told = addresses(&["192.0.2.1"]);
-    let (_wanted, known) = watch::channel(told.clone());
-    until(&mut old, &known, router.hear(has_address)).await;
-    assert_eq!(old.hand_over(&told), None);
-    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
-    assert!(router.session.end().is_some(), "it need not wait for the hold time");
+    old.connections.mark_handed_over();
+    let advertised = addresses(&["192.0.2.1"]);
+    let (_routes_tx, routes) = watch::channel(advertised.clone());
+    run_until(&mut old, &routes, router.receive_until(has_address)).await;
+    assert_eq!(old.hand_over(&advertised), None);
+    timeout(TIMEOUT, router.receive_until(|_| false)).await.unwrap();
+    assert!(router.session.end().is_some(), "the router should not wait for the hold time");
 }
 
-/// The old process still has the connection, and goes on for as long as its clients do.
+/// The old process keeps its copy of the socket open for as long as it drains.
 #[tokio::test]
-async fn session_ends_with_which_the_next_process_cannot_go_on() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn failed_resume_shuts_down_the_connection() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut old = router.neighbor(64_513, &reports);
-    let told = addresses(&["192.0.2.1"]);
-    let (_wanted, known) = watch::channel(told.clone());
-    until(&mut old, &known, router.hear(has_address)).await;
-    old.lines.give();
-    let (_, left) = old.hand_over(&told).unwrap();
-    let stream = old.talk.as_ref().unwrap().stream.as_fd().try_clone_to_owned().unwrap();
-    assert!(!router.neighbor(64_999, &reports).resume(stream.into(), left, &told));
-    timeout(TIMEOUT, router.hear(|_| false)).await.unwrap();
+    let advertised = addresses(&["192.0.2.1"]);
+    let (_routes_tx, routes) = watch::channel(advertised.clone());
+    run_until(&mut old, &routes, router.receive_until(has_address)).await;
+    old.connections.mark_handed_over();
+    let (_, handover) = old.hand_over(&advertised).unwrap();
+    let stream = old.active.as_ref().unwrap().stream.as_fd().try_clone_to_owned().unwrap();
+    assert!(!router.neighbor(64_999, &reports).resume(stream.into(), handover, &advertised));
+    timeout(TIMEOUT, router.receive_until(|_| false)).await.unwrap();
 }
 
 #[tokio::test]
-async fn router_that_accepts_sessions_and_ends_them_is_asked_less_often() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn short_lived_session_increases_backoff() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut neighbor = router.neighbor(64_513, &reports);
     neighbor.failures = 3;
-    let (_wanted, known) = watch::channel(addresses(&["192.0.2.1"]));
-    let mut news = reports.subscribe();
+    let (_routes_tx, routes) = watch::channel(addresses(&["192.0.2.1"]));
+    let mut node_state = reports.subscribe();
     let ended = async {
-        router.hear(has_address).await;
+        router.receive_until(has_address).await;
         router.stream = None;
-        let is_down = news.wait_for(|seen| seen.record().routers.values().any(|router| !router.is_up));
+        let is_down =
+            node_state.wait_for(|state| state.record().routers.values().any(|router| !router.is_up));
         assert!(is_down.await.is_ok());
     };
-    until(&mut neighbor, &known, ended).await;
+    run_until(&mut neighbor, &routes, ended).await;
     assert_eq!(neighbor.failures, 4);
 }
 
 #[tokio::test]
-async fn people_are_told_why_there_is_no_session() {
-    let (mut router, reports) = (Router::new().await, Reports::default());
+async fn failure_reason_is_reported() {
+    let mut router = Router::new().await;
+    let reports = Reports::default();
     let mut neighbor = router.neighbor(64_999, &reports);
-    let (_wanted, known) = watch::channel(Addresses::new());
-    let mut news = reports.subscribe();
-    let told = async {
-        router.hear(|_| false).await;
-        news.changed().await.unwrap();
+    let (_routes_tx, routes) = watch::channel(Addresses::new());
+    let mut node_state = reports.subscribe();
+    let failure_reported = async {
+        router.receive_until(|_| false).await;
+        node_state.changed().await.unwrap();
     };
-    until(&mut neighbor, &known, told).await;
-    let record = news.borrow().record().routers.remove(&neighbor.address()).unwrap();
+    run_until(&mut neighbor, &routes, failure_reported).await;
+    let record = node_state.borrow().record().routers.remove(&neighbor.address()).unwrap();
     assert_eq!(record.message, "down: the peer is in AS 64513, expected 64999");
 }

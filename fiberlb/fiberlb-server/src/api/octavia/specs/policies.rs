@@ -1,4 +1,4 @@
-//! L7 policies and their rules.
+//! Parses L7 policies and their rules.
 
 use fiberlb_proto::v1::{PolicyAction, PolicyRule, PolicyRules, PolicySpec, RuleType};
 
@@ -7,13 +7,15 @@ use super::{
     Fault, Fields,
 };
 
-/// A policy. Its listener is somewhere else. As in Octavia, what its action has no use for is ignored.
+/// Parses a policy. The caller reads `listener_id`. As in Octavia, fields that do not apply to the action are
+/// ignored.
 pub(in crate::api::octavia) fn policy(mut fields: Fields, is_new: bool) -> Result<PolicySpec, Fault> {
-    let action = if is_new { Some(fields.needed("action")?) } else { fields.said("action")? };
-    let action = action.map(|word| POLICY_ACTION.read(&word)).transpose()?.unwrap_or_default();
-    let is_for = |own: PolicyAction| action == 0 || action == i32::from(own);
-    let is_redirect = is_for(PolicyAction::RedirectToUrl) || is_for(PolicyAction::RedirectPrefix);
-    let code = match fields.is_told("redirect_http_code") {
+    let action =
+        if is_new { Some(fields.required_text("action")?) } else { fields.non_empty_text("action")? };
+    let action = action.map(|name| POLICY_ACTION.parse(&name)).transpose()?.unwrap_or_default();
+    let applies_to = |candidate: PolicyAction| action == 0 || action == i32::from(candidate);
+    let is_redirect = applies_to(PolicyAction::RedirectToUrl) || applies_to(PolicyAction::RedirectPrefix);
+    let code = match fields.ensure_present("redirect_http_code") {
         Ok(()) => fields.number("redirect_http_code", 0)?,
         Err(_null) => fields.take("redirect_http_code").and(None),
     };
@@ -24,9 +26,9 @@ pub(in crate::api::octavia) fn policy(mut fields: Fields, is_new: bool) -> Resul
         description: fields.text("description")?,
         admin_state_up: fields.flag("admin_state_up")?,
         action,
-        redirect_pool: fields.text("redirect_pool_id")?.filter(|_| is_for(PolicyAction::RedirectToPool)),
-        redirect_url: fields.text("redirect_url")?.filter(|_| is_for(PolicyAction::RedirectToUrl)),
-        redirect_prefix: fields.text("redirect_prefix")?.filter(|_| is_for(PolicyAction::RedirectPrefix)),
+        redirect_pool: fields.text("redirect_pool_id")?.filter(|_| applies_to(PolicyAction::RedirectToPool)),
+        redirect_url: fields.text("redirect_url")?.filter(|_| applies_to(PolicyAction::RedirectToUrl)),
+        redirect_prefix: fields.text("redirect_prefix")?.filter(|_| applies_to(PolicyAction::RedirectPrefix)),
         redirect_http_code: code.filter(|_| is_redirect),
         position: fields.number("position", i32::MAX.into())?,
         rules: is_new.then_some(PolicyRules { rules }),
@@ -36,30 +38,31 @@ pub(in crate::api::octavia) fn policy(mut fields: Fields, is_new: bool) -> Resul
     fields.end().map(|()| spec)
 }
 
-/// A rule. `before` is what it is now, of which stays what is not told.
+/// Parses a rule. In an update, omitted fields keep their values from `current`.
 pub(in crate::api::octavia) fn rule(
     mut fields: Fields,
-    before: Option<PolicyRule>,
+    current: Option<PolicyRule>,
 ) -> Result<PolicyRule, Fault> {
-    if before.is_none() {
-        // Octavia insists on them.
+    if current.is_none() {
+        // Octavia requires these fields.
         for name in ["type", "compare_type", "value"] {
-            fields.is_told(name)?;
+            fields.ensure_present(name)?;
         }
     }
-    let before = before.unwrap_or_default();
-    let (kind, comparison) = (fields.said("type")?, fields.said("compare_type")?);
-    let kind = kind.map_or(Ok(before.r#type), |word| RULE_TYPE.read(&word))?;
+    let current = current.unwrap_or_default();
+    let kind = fields.non_empty_text("type")?;
+    let comparison = fields.non_empty_text("compare_type")?;
+    let kind = kind.map_or(Ok(current.r#type), |name| RULE_TYPE.parse(&name))?;
     let has_key = [RuleType::Header, RuleType::Cookie, RuleType::SslDnField].map(i32::from).contains(&kind);
     let rule = PolicyRule {
         r#type: kind,
-        compare_type: comparison.map_or(Ok(before.compare_type), |word| COMPARE_TYPE.read(&word))?,
-        key: fields.text("key")?.unwrap_or(before.key),
-        value: fields.text("value")?.unwrap_or(before.value),
-        invert: fields.flag("invert")?.unwrap_or(before.invert),
-        admin_state_up: fields.flag("admin_state_up")?.or(before.admin_state_up),
+        compare_type: comparison.map_or(Ok(current.compare_type), |name| COMPARE_TYPE.parse(&name))?,
+        key: fields.text("key")?.unwrap_or(current.key),
+        value: fields.text("value")?.unwrap_or(current.value),
+        invert: fields.flag("invert")?.unwrap_or(current.invert),
+        admin_state_up: fields.flag("admin_state_up")?.or(current.admin_state_up),
         notes: fields.notes(&[])?,
-        id: before.id,
+        id: current.id,
         ..PolicyRule::default()
     };
     fields.end()?;

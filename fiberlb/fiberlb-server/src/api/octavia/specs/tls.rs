@@ -5,20 +5,21 @@ use fiberlb_proto::v1::{
 };
 use serde_json::Value;
 
-use super::{super::enums::AUTHENTICATION, Fault, Fields, certificate};
+use super::{super::enums::AUTHENTICATION, Fault, Fields, certificate_id};
 
 /// The id of the certificate that a field refers to.
 fn reference(fields: &mut Fields, name: &str) -> Result<Option<String>, Fault> {
-    fields.text(name)?.map(|reference| certificate(name, &reference)).transpose()
+    fields.text(name)?.map(|reference| certificate_id(name, &reference)).transpose()
 }
 
 fn versions(fields: &mut Fields) -> Result<Option<TlsVersions>, Fault> {
     Ok(fields.texts("tls_versions")?.map(|versions| TlsVersions { versions }))
 }
 
-/// What clients have to show, and what browsers are told. `headers` are those that tell members of certificates.
+/// Parses a listener's TLS settings, including client authentication and HSTS. `headers` names the client
+/// certificate headers to send to members.
 pub(super) fn listener(fields: &mut Fields, headers: Option<Vec<String>>) -> Result<ListenerTlsSpec, Fault> {
-    let authentication = fields.said("client_authentication")?;
+    let authentication = fields.non_empty_text("client_authentication")?;
     let hsts_max_age_s = match fields.take("hsts_max_age") {
         None => None,
         Some(Value::Null) => Some(-1),
@@ -29,7 +30,7 @@ pub(super) fn listener(fields: &mut Fields, headers: Option<Vec<String>>) -> Res
     };
     Ok(ListenerTlsSpec {
         client_authentication: authentication
-            .map(|word| AUTHENTICATION.read(&word))
+            .map(|name| AUTHENTICATION.parse(&name))
             .transpose()?
             .unwrap_or_default(),
         client_ca: reference(fields, "client_ca_tls_container_ref")?,
@@ -44,7 +45,8 @@ pub(super) fn listener(fields: &mut Fields, headers: Option<Vec<String>>) -> Res
     })
 }
 
-/// How members are spoken to. As in Octavia, they prove that they are known to the CA, and without one nothing.
+/// Parses the TLS settings for connections to members. As in Octavia, member certificates are verified
+/// against the CA, or not at all if no CA is set.
 pub(super) fn pool(fields: &mut Fields, is_new: bool) -> Result<PoolTlsSpec, Fault> {
     let tls_ca = reference(fields, "ca_tls_container_ref")?;
     let verification = match tls_ca.as_deref() {

@@ -1,8 +1,9 @@
-//! Who gets what answer, and how refusals look.
+//! Tests of authorization and error responses.
 
 use super::*;
 
-/// What every client may ask, with an id that nobody has where one is needed. Those that change something come last.
+/// Every endpoint, with the status that a viewer gets. `ID` is replaced by a nonexistent id. Mutating
+/// endpoints come last.
 const PATHS: [(&str, &str, u16); 59] = [
     ("GET", "loadbalancers", 200),
     ("GET", "loadbalancers/ID", 404),
@@ -66,54 +67,56 @@ const PATHS: [(&str, &str, u16); 59] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_path_is_refused_to_strangers_and_changes_are_to_viewers() {
-    let site = Site::new().await;
-    let nobody = Token::generate();
-    for (method, path, of_viewer) in PATHS {
+async fn endpoints_reject_unknown_tokens_and_writes_by_viewers() {
+    let api = TestApi::new().await;
+    let unknown_token = Token::generate();
+    for (method, path, viewer_status) in PATHS {
         let path = path.replace("ID", "0191f7a0-0000-7000-8000-000000000001");
         let body = || json!({ "quota": {} });
-        let (status, refused) = site.ask(&nobody, method, &path, body()).await;
-        assert_eq!((status, &refused["error"]["code"]), (StatusCode::UNAUTHORIZED, &json!(401)), "{path}");
-        let (status, _) = site.ask(&site.viewer, method, &path, body()).await;
-        assert_eq!(status.as_u16(), of_viewer, "{method} {path}");
+        let (status, error) = api.request(&unknown_token, method, &path, body()).await;
+        assert_eq!(status, StatusCode::UNAUTHORIZED, "{path}");
+        assert_eq!(error["error"]["code"], json!(401), "{path}");
+        let (status, _) = api.request(&api.viewer, method, &path, body()).await;
+        assert_eq!(status.as_u16(), viewer_status, "{method} {path}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_belongs_to_another_project_is_not_there() {
-    let site = Site::new().await;
-    let web = site.create("loadbalancers", "loadbalancer", json!({ "name": "web" })).await;
+async fn resources_of_other_projects_are_hidden() {
+    let api = TestApi::new().await;
+    let web = api.create("loadbalancers", "loadbalancer", json!({ "name": "web" })).await;
     let path = format!("loadbalancers/{}", id(&web));
     for method in ["GET", "DELETE"] {
-        let (status, _) = site.ask(&site.stranger, method, &path, Value::Null).await;
+        let (status, _) = api.request(&api.other_editor, method, &path, Value::Null).await;
         assert_eq!(status, StatusCode::NOT_FOUND, "{method}");
     }
-    let (_, listed) = site.ask(&site.stranger, "GET", "loadbalancers", Value::Null).await;
-    assert_eq!(listed["loadbalancers"], json!([]));
-    let (_, listed) = site.ask(&site.operator, "GET", "loadbalancers?fields=id", Value::Null).await;
-    assert_eq!(listed["loadbalancers"], json!([{ "id": web["id"] }]));
-    let (_, own) =
-        site.ask(&site.stranger, "POST", "loadbalancers", json!({ "loadbalancer": { "name": "web" } })).await;
-    let other = own["loadbalancer"]["project_id"].as_str().unwrap();
-    // An operator who has chosen the other project.
-    let login = format!("{}.{other}", site.operator.expose());
-    let (_, listed) = site.ask_as(&login, "GET", "loadbalancers?fields=id", Value::Null).await;
-    assert_eq!(listed["loadbalancers"], json!([{ "id": own["loadbalancer"]["id"] }]));
-    let (status, _) = site.ask_as(&login, "PUT", &format!("{path}/failover"), Value::Null).await;
-    assert_eq!(status, StatusCode::ACCEPTED, "what has an id is there for operators in all projects");
+    let (_, response) = api.request(&api.other_editor, "GET", "loadbalancers", Value::Null).await;
+    assert_eq!(response["loadbalancers"], json!([]));
+    let (_, response) = api.request(&api.operator, "GET", "loadbalancers?fields=id", Value::Null).await;
+    assert_eq!(response["loadbalancers"], json!([{ "id": web["id"] }]));
+    let (_, created) = api
+        .request(&api.other_editor, "POST", "loadbalancers", json!({ "loadbalancer": { "name": "web" } }))
+        .await;
+    let other_project = created["loadbalancer"]["project_id"].as_str().unwrap();
+    // Log in as an operator scoped to the other project.
+    let login = format!("{}.{other_project}", api.operator.expose());
+    let (_, response) = api.request_with_token(&login, "GET", "loadbalancers?fields=id", Value::Null).await;
+    assert_eq!(response["loadbalancers"], json!([{ "id": created["loadbalancer"]["id"] }]));
+    let (status, _) = api.request_with_token(&login, "PUT", &format!("{path}/failover"), Value::Null).await;
+    assert_eq!(status, StatusCode::ACCEPTED, "operators reach any project's resources by id");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusal_says_in_octavias_form_what_is_wrong() {
-    let site = Site::new().await;
-    let web = site.create("loadbalancers", "loadbalancer", json!({})).await;
-    let listener = |protocol: &str, more: Value| {
-        let mut wanted = json!({ "loadbalancer_id": id(&web), "protocol": protocol, "protocol_port": 80 });
-        wanted.as_object_mut().unwrap().append(&mut more.as_object().unwrap().clone());
-        json!({ "listener": wanted })
+async fn errors_use_octavia_format() {
+    let api = TestApi::new().await;
+    let web = api.create("loadbalancers", "loadbalancer", json!({})).await;
+    let listener = |protocol: &str, extra_fields: Value| {
+        let mut fields = json!({ "loadbalancer_id": id(&web), "protocol": protocol, "protocol_port": 80 });
+        fields.as_object_mut().unwrap().append(&mut extra_fields.as_object().unwrap().clone());
+        json!({ "listener": fields })
     };
-    let balancer = |wanted: Value| json!({ "loadbalancer": wanted });
-    for (path, body, status, words) in [
+    let balancer = |fields: Value| json!({ "loadbalancer": fields });
+    for (path, body, status, expected_message) in [
         ("listeners", listener("SCTP", json!({})), 501, "does not support a requested option: protocol SCTP"),
         ("listeners", listener("http", json!({})), 400, "Value should be one of: HTTP"),
         ("listeners", listener("HTTP", json!({ "tls_versions": ["TLSv1.3"] })), 400, "tls_versions"),
@@ -138,15 +141,19 @@ async fn refusal_says_in_octavias_form_what_is_wrong() {
         ("flavors", json!({}), 501, "flavors"),
         ("colours", json!({}), 404, "not found"),
     ] {
-        let (found, refused) = site.ask(&site.editor, "POST", path, body).await;
-        let told = refused["faultstring"].as_str().unwrap_or_default();
-        assert!(found.as_u16() == status && told.contains(words), "{path}: {found} {refused}");
-        assert_eq!(refused["faultcode"], if status < 500 { "Client" } else { "Server" });
+        let (actual_status, error) = api.request(&api.editor, "POST", path, body).await;
+        let message = error["faultstring"].as_str().unwrap_or_default();
+        assert!(
+            actual_status.as_u16() == status && message.contains(expected_message),
+            "{path}: {actual_status} {error}"
+        );
+        assert_eq!(error["faultcode"], if status < 500 { "Client" } else { "Server" });
     }
-    site.done("POST", "listeners", listener("HTTP", json!({ "allowed_cidrs": [], "l7policies": [] }))).await;
-    let (status, _) = site.ask(&site.editor, "POST", "listeners", listener("HTTP", json!({}))).await;
+    api.request_ok("POST", "listeners", listener("HTTP", json!({ "allowed_cidrs": [], "l7policies": [] })))
+        .await;
+    let (status, _) = api.request(&api.editor, "POST", "listeners", listener("HTTP", json!({}))).await;
     assert_eq!(status, StatusCode::CONFLICT, "the port is taken");
-    site.ask(&site.operator, "PUT", "quotas/default", json!({ "quota": { "load_balancer": 1 } })).await;
-    let (status, _) = site.ask(&site.editor, "POST", "loadbalancers", balancer(json!({}))).await;
+    api.request(&api.operator, "PUT", "quotas/default", json!({ "quota": { "load_balancer": 1 } })).await;
+    let (status, _) = api.request(&api.editor, "POST", "loadbalancers", balancer(json!({}))).await;
     assert_eq!(status, StatusCode::FORBIDDEN, "the quota is used up");
 }

@@ -5,29 +5,29 @@ use serde_json::{Value, json};
 
 use super::{
     super::{enums::AUTHENTICATION, secrets::reference},
-    said, some,
+    list_or_null, string_or_null,
 };
 
-/// What clients call a certificate; null if there is none.
-fn referred(address: &str, id: &str) -> Value {
+/// Returns a certificate's reference URL, or null if `id` is empty.
+fn reference_or_null(address: &str, id: &str) -> Value {
     if id.is_empty() { Value::Null } else { reference(address, id).into() }
 }
 
-pub(super) fn listener(shown: &Listener, address: &str) -> Value {
-    let by_host = shown.sni_certificate_ids.iter().map(|id| reference(address, id));
-    let tls = shown.tls.clone().unwrap_or_default();
-    // A listener without TLS does not say that nobody is asked for anything.
+pub(super) fn listener(proto: &Listener, address: &str) -> Value {
+    let sni_references = proto.sni_certificate_ids.iter().map(|id| reference(address, id));
+    let tls = proto.tls.clone().unwrap_or_default();
+    // A listener without TLS has no client authentication setting, so report `NONE`.
     let authentication =
-        if shown.tls.is_some() { AUTHENTICATION.show(tls.client_authentication) } else { "NONE" };
+        if proto.tls.is_some() { AUTHENTICATION.name(tls.client_authentication) } else { "NONE" };
     json!({
-        "default_tls_container_ref": referred(address, &shown.default_certificate_id),
-        "sni_container_refs": by_host.collect::<Vec<_>>(),
+        "default_tls_container_ref": reference_or_null(address, &proto.default_certificate_id),
+        "sni_container_refs": sni_references.collect::<Vec<_>>(),
         "client_authentication": authentication,
-        "client_ca_tls_container_ref": referred(address, &tls.client_ca_id),
-        "client_crl_container_ref": referred(address, &tls.client_crl_id),
-        "tls_ciphers": said(&tls.tls_ciphers),
-        "tls_versions": some(&tls.tls_versions),
-        "alpn_protocols": some(&tls.alpn_protocols),
+        "client_ca_tls_container_ref": reference_or_null(address, &tls.client_ca_id),
+        "client_crl_container_ref": reference_or_null(address, &tls.client_crl_id),
+        "tls_ciphers": string_or_null(&tls.tls_ciphers),
+        "tls_versions": list_or_null(&tls.tls_versions),
+        "alpn_protocols": list_or_null(&tls.alpn_protocols),
         "hsts_max_age": tls.hsts_max_age_s,
         "hsts_include_subdomains": tls.hsts_include_subdomains,
         "hsts_preload": tls.hsts_preload,
@@ -35,15 +35,15 @@ pub(super) fn listener(shown: &Listener, address: &str) -> Value {
 }
 
 pub(super) fn pool(tls: &PoolTls, address: &str) -> Value {
-    // Without TLS, it says nothing what could be spoken.
-    let is_on = tls.tls_enabled;
+    // Ciphers and versions are null while TLS is disabled.
+    let is_enabled = tls.tls_enabled;
     json!({
-        "tls_enabled": is_on,
-        "tls_container_ref": referred(address, &tls.tls_certificate_id),
-        "ca_tls_container_ref": referred(address, &tls.tls_ca_id),
-        "crl_container_ref": referred(address, &tls.tls_crl_id),
-        "tls_ciphers": is_on.then(|| said(&tls.tls_ciphers)),
-        "tls_versions": is_on.then(|| some(&tls.tls_versions)),
-        "alpn_protocols": some(&tls.alpn_protocols),
+        "tls_enabled": is_enabled,
+        "tls_container_ref": reference_or_null(address, &tls.tls_certificate_id),
+        "ca_tls_container_ref": reference_or_null(address, &tls.tls_ca_id),
+        "crl_container_ref": reference_or_null(address, &tls.tls_crl_id),
+        "tls_ciphers": is_enabled.then(|| string_or_null(&tls.tls_ciphers)),
+        "tls_versions": is_enabled.then(|| list_or_null(&tls.tls_versions)),
+        "alpn_protocols": list_or_null(&tls.alpn_protocols),
     })
 }

@@ -1,6 +1,8 @@
-//! What RFC 9113 demands of a server, as far as a client can see it. What it demands of TLS is tried by a scenario, with OpenSSL.
+//! Tests the server requirements of RFC 9113 that a client can observe. An end-to-end scenario checks the TLS
+//! requirements with OpenSSL.
 //!
-//! Most demands say what follows from certain frames, and are rows of a table. Those about what the server sends are tests in `sending`.
+//! Most requirements prescribe a reaction to certain frames, and are table rows. Those about what the server
+//! sends are tested in `sending`.
 
 mod frames;
 mod messages;
@@ -18,45 +20,46 @@ use h2::Reason;
 use super::raw::{Connection, DATA, END_STREAM, Frame, GET, GOAWAY, HEADERS, RST_STREAM, WHOLE, frame};
 use crate::workers::tests::site::{Member, Site};
 
-/// The section, what the client sends in words and in frames, and what must follow.
-type Case = (&'static str, &'static str, Vec<Vec<u8>>, Then);
+/// The RFC section, a description, the frames to send, and the expected reaction.
+type Case = (&'static str, &'static str, Vec<Vec<u8>>, Reaction);
 
 #[derive(Clone, Copy, Debug)]
-enum Then {
-    /// The request of stream 1 is answered.
+enum Reaction {
+    /// The request on stream 1 gets a successful response.
     Served,
-    /// Nothing: another request is answered as if those frames had not come.
-    Nothing,
-    /// The connection ends (§5.4.1).
+    /// The frames have no effect, and a later request succeeds.
+    Ignored,
+    /// The connection is closed with GOAWAY (§5.4.1).
     ConnectionError(Reason),
-    /// A stream ends (§5.4.2).
+    /// The stream is reset (§5.4.2).
     StreamError(Reason),
-    /// The stream ends, or the request is answered with 400 (§8.1.1).
+    /// The stream is reset, or the request gets a 400 response (§8.1.1).
     Malformed,
 }
 
-/// Of the answer to `/large`.
+/// The size of the response to `/large`.
 const LARGE_BYTES: usize = 100_000;
 /// A stream that no case uses.
 const LAST_STREAM: u32 = 1_001;
-/// `:status` as HPACK has it (RFC 7541, Appendix A).
+/// The HPACK static table encodings of `:status` (RFC 7541, Appendix A).
 const STATUS_200: u8 = 0x88;
 const STATUS_400: u8 = 0x8c;
 
-/// A site whose member answers whole requests by itself: `/large` with many bytes, `/never` never, and others with their own heads.
+/// A site whose member responds automatically: with a large body to `/large`, not at all to `/never`, and
+/// otherwise by echoing the request head.
 fn site() -> Site {
     let member = Member::new();
     let site = Site::new(&[&member]);
     let listener = member.into_listener();
     thread::spawn(move || {
         while let Ok((client, _)) = listener.accept() {
-            thread::spawn(move || drop(answer(client)));
+            thread::spawn(move || drop(respond(client)));
         }
     });
     site
 }
 
-fn answer(client: TcpStream) -> io::Result<()> {
+fn respond(client: TcpStream) -> io::Result<()> {
     let mut client = BufReader::new(client);
     let head = read_until(&mut client, "\r\n\r\n")?;
     if head.contains(" /never ") {
@@ -83,65 +86,67 @@ fn read_until(client: &mut BufReader<TcpStream>, end: &str) -> io::Result<String
     Ok(text)
 }
 
-impl Then {
-    /// Reads frames until it is known whether this follows.
-    fn follows(self, connection: &mut Connection) -> Result<(), String> {
-        if matches!(self, Self::Nothing) {
+impl Reaction {
+    /// Reads frames until they confirm or contradict this reaction.
+    fn verify(self, connection: &mut Connection) -> Result<(), String> {
+        if matches!(self, Self::Ignored) {
             connection.send(&frame(HEADERS, WHOLE, LAST_STREAM, GET));
         }
         loop {
-            let frame = connection.next()?.ok_or("the connection ends without a word")?;
-            match self.is_shown_by(&frame) {
+            let frame = connection.next()?.ok_or("the connection closed without GOAWAY")?;
+            match self.is_confirmed_by(&frame) {
                 None => {}
-                Some(false) => return Err(format!("{frame:?} has come: {:?}", frame.reason())),
+                Some(false) => return Err(format!("received {frame:?}: {:?}", frame.reason())),
                 Some(true) if frame.kind != GOAWAY => return Ok(()),
                 Some(true) => break,
             }
         }
-        while connection.next().map_err(|_silent| "the connection stays open after its error")?.is_some() {}
+        while connection.next().map_err(|_timeout| "the connection stays open after its error")?.is_some() {}
         Ok(())
     }
 
-    /// `None` if the frame says nothing about it.
+    /// Whether `frame` confirms this reaction, or `None` if it is inconclusive.
     ///
-    /// Any error may be called `PROTOCOL_ERROR` (§5.4), and that of a stream may end its connection (§5.4.1).
-    fn is_shown_by(self, frame: &Frame) -> Option<bool> {
+    /// `PROTOCOL_ERROR` may replace any error code (§5.4), and a stream error may be treated as a connection
+    /// error (§5.4.1).
+    fn is_confirmed_by(self, frame: &Frame) -> Option<bool> {
         if let Some(reason) = frame.reason() {
-            let is = |expected| reason == expected || reason == Reason::PROTOCOL_ERROR;
+            let has_code = |expected| reason == expected || reason == Reason::PROTOCOL_ERROR;
             return Some(match self {
-                Self::Served | Self::Nothing => false,
-                Self::ConnectionError(expected) => frame.kind != RST_STREAM && is(expected),
-                Self::StreamError(expected) => is(expected),
-                Self::Malformed => is(Reason::PROTOCOL_ERROR),
+                Self::Served | Self::Ignored => false,
+                Self::ConnectionError(expected) => frame.kind != RST_STREAM && has_code(expected),
+                Self::StreamError(expected) => has_code(expected),
+                Self::Malformed => has_code(Reason::PROTOCOL_ERROR),
             });
         }
         let status = frame.data.first().filter(|_| frame.kind == HEADERS);
-        let ends = |stream| frame.kind == DATA && frame.stream == stream && frame.flags & END_STREAM != 0;
+        let ends_stream =
+            |stream| frame.kind == DATA && frame.stream == stream && frame.flags & END_STREAM != 0;
         match (self, status) {
             (Self::Malformed, Some(&status)) => Some(status == STATUS_400),
-            (Self::Served | Self::Nothing, Some(&STATUS_200)) => None,
+            (Self::Served | Self::Ignored, Some(&STATUS_200)) => None,
             (_, Some(_)) => Some(false),
-            (Self::Served, None) => ends(1).then_some(true),
-            (Self::Nothing, None) => ends(LAST_STREAM).then_some(true),
+            (Self::Served, None) => ends_stream(1).then_some(true),
+            (Self::Ignored, None) => ends_stream(LAST_STREAM).then_some(true),
             (_, None) => None,
         }
     }
 }
 
-/// Plays each case on a connection of its own.
-fn hold(cases: Vec<Case>) {
+/// Runs each case on its own connection.
+fn run_cases(cases: Vec<Case>) {
     let site = site();
-    let broken: Vec<_> = thread::scope(|scope| {
-        let start = |(section, what, frames, then): Case| {
+    let failures: Vec<_> = thread::scope(|scope| {
+        let start = |(section, description, frames, expected): Case| {
             let mut connection = Connection::open(&site);
             scope.spawn(move || {
                 connection.send(&frames.concat());
-                let failure = then.follows(&mut connection).err()?;
-                Some(format!("§{section}, {what}: {then:?} must follow, but {failure}"))
+                let failure = expected.verify(&mut connection).err()?;
+                Some(format!("§{section}, {description}: expected {expected:?}, but {failure}"))
             })
         };
-        let playing: Vec<_> = cases.into_iter().map(start).collect();
-        playing.into_iter().filter_map(|case| case.join().unwrap()).collect()
+        let threads: Vec<_> = cases.into_iter().map(start).collect();
+        threads.into_iter().filter_map(|case| case.join().unwrap()).collect()
     });
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -1,4 +1,4 @@
-//! Members that speak HTTP/2, as servers of gRPC do.
+//! Tests with HTTP/2 members, such as gRPC servers.
 
 use std::{future::poll_fn, thread};
 
@@ -14,31 +14,31 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::{Answer, Client, run};
+use super::{Client, FullResponse, run};
 use crate::{
     metadata::records::PoolProtocol,
     workers::tests::site::{Member, Site},
 };
 
-type Asked = (Request<RecvStream>, SendResponse<Bytes>);
+type AcceptedStream = (Request<RecvStream>, SendResponse<Bytes>);
 
-/// Waits for a connection.
+/// Accepts a connection and performs the HTTP/2 handshake.
 async fn accept(member: &TcpListener) -> Connection<TcpStream, Bytes> {
     handshake(member.accept().await.unwrap().0).await.unwrap()
 }
 
-async fn next(connection: &mut Connection<TcpStream, Bytes>) -> Asked {
+async fn next(connection: &mut Connection<TcpStream, Bytes>) -> AcceptedStream {
     connection.accept().await.unwrap().unwrap()
 }
 
-/// Lets a connection go on until the returned set is dropped.
+/// Drives a connection until the returned set is dropped.
 fn drive(mut connection: Connection<TcpStream, Bytes>) -> JoinSet<()> {
-    let mut driven = JoinSet::new();
-    driven.spawn(async move { while connection.accept().await.is_some() {} });
-    driven
+    let mut tasks = JoinSet::new();
+    tasks.spawn(async move { while connection.accept().await.is_some() {} });
+    tasks
 }
 
-fn answer(respond: &mut SendResponse<Bytes>, data: &'static str) {
+fn send_grpc_response(respond: &mut SendResponse<Bytes>, data: &'static str) {
     let response = Response::builder().header("content-type", "application/grpc").body(()).unwrap();
     let mut stream = respond.send_response(response, false).unwrap();
     stream.send_data(data.into(), false).unwrap();
@@ -48,28 +48,28 @@ fn answer(respond: &mut SendResponse<Bytes>, data: &'static str) {
     stream.send_trailers(trailers).unwrap();
 }
 
-/// Runs a member beside a client, for as long as that has something to ask.
-fn play<T>(
+/// Runs `member` on another thread until `client` finishes.
+fn run_with_member<T>(
     member: impl AsyncFnOnce(TcpListener) -> JoinSet<()> + Send,
     client: impl AsyncFnOnce(Client) -> T,
 ) -> T {
     let server = Member::new();
     let mut site = Site::new(&[]);
-    site.serve_by(&[&server], |pool| pool.protocol = PoolProtocol::H2);
-    let (done, is_done) = oneshot::channel::<()>();
+    site.configure_pool(&[&server], |pool| pool.protocol = PoolProtocol::H2);
+    let (done, done_receiver) = oneshot::channel::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
             run(async move {
                 let listener = server.into_listener();
                 listener.set_nonblocking(true).unwrap();
-                let _driven = member(TcpListener::from_std(listener).unwrap()).await;
-                // It ends by being dropped.
-                drop(is_done.await);
+                let _tasks = member(TcpListener::from_std(listener).unwrap()).await;
+                // The sender is dropped when the client has finished.
+                drop(done_receiver.await);
             });
         });
-        let seen = run(async { client(Client::connect(site.address).await).await });
+        let output = run(async { client(Client::connect(site.address).await).await });
         drop(done);
-        seen
+        output
     })
 }
 
@@ -77,75 +77,75 @@ fn play<T>(
 fn requests_share_a_connection_and_have_trailers() {
     let member = async |member: TcpListener| {
         let mut connection = accept(&member).await;
-        let mut asked = [next(&mut connection).await, next(&mut connection).await];
-        for (request, respond) in &mut asked {
+        let mut streams = [next(&mut connection).await, next(&mut connection).await];
+        for (request, respond) in &mut streams {
             assert_eq!(request.headers()["te"], "trailers");
             assert_eq!(request.headers()["grpc-timeout"], "5S");
-            answer(respond, "answer");
+            send_grpc_response(respond, "answer");
         }
         drive(connection)
     };
-    let answers = play(member, async |mut client: Client| {
-        let mut ask = || {
+    let responses = run_with_member(member, async |mut client: Client| {
+        let mut send = || {
             let request = Request::post("http://a/").header("content-type", "application/grpc");
             let request = request.header("grpc-timeout", "5S").body(()).unwrap();
-            client.requests.send_request(request, true).unwrap().0
+            client.sender.send_request(request, true).unwrap().0
         };
-        let asked = [ask(), ask()];
-        let [first, second] = asked.map(Answer::read);
+        let streams = [send(), send()];
+        let [first, second] = streams.map(FullResponse::read);
         [first.await, second.await]
     });
-    for answer in answers {
+    for response in responses {
         assert_eq!(
-            (&answer.data[..], &answer.trailers["grpc-status"]),
+            (&response.body[..], &response.trailers["grpc-status"]),
             (&b"answer"[..], &"0".parse().unwrap())
         );
     }
 }
 
 #[test]
-fn request_that_a_member_has_not_looked_at_goes_again() {
+fn unprocessed_request_is_retried() {
     let member = async |member: TcpListener| {
         let mut connection = accept(&member).await;
-        answer(&mut next(&mut connection).await.1, "first");
+        send_grpc_response(&mut next(&mut connection).await.1, "first");
         next(&mut connection).await.1.send_reset(Reason::REFUSED_STREAM);
-        answer(&mut next(&mut connection).await.1, "second");
-        // The connection takes no more, and the next request needs another one.
+        send_grpc_response(&mut next(&mut connection).await.1, "second");
+        // After GOAWAY, the next request needs a new connection.
         connection.graceful_shutdown();
-        let mut driven = drive(connection);
+        let mut tasks = drive(connection);
         let mut connection = accept(&member).await;
-        answer(&mut next(&mut connection).await.1, "third");
-        driven.spawn(async move { while connection.accept().await.is_some() {} });
-        driven
+        send_grpc_response(&mut next(&mut connection).await.1, "third");
+        tasks.spawn(async move { while connection.accept().await.is_some() {} });
+        tasks
     };
-    let seen = play(member, async |mut client: Client| {
-        let mut seen = Vec::new();
+    let bodies = run_with_member(member, async |mut client: Client| {
+        let mut bodies = Vec::new();
         for _ in 0..3 {
-            let answer = Answer::read(client.post("/", "application/grpc", b"data")).await;
-            seen.push(String::from_utf8(answer.data).unwrap());
+            let response = FullResponse::read(client.post("/", "application/grpc", b"data")).await;
+            bodies.push(String::from_utf8(response.body).unwrap());
         }
-        seen
+        bodies
     });
-    assert_eq!(seen, ["first", "second", "third"]);
+    assert_eq!(bodies, ["first", "second", "third"]);
 }
 
 #[test]
-fn member_is_told_that_a_client_has_lost_interest() {
-    let (arrived, has_arrived) = oneshot::channel();
-    let (told, is_told) = oneshot::channel();
+fn client_cancellation_resets_member_stream() {
+    let (arrival_sender, arrival) = oneshot::channel();
+    let (reset_sender, reset) = oneshot::channel();
     let member = async move |member: TcpListener| {
         let mut connection = accept(&member).await;
         let (_request, mut respond) = next(&mut connection).await;
-        let driven = drive(connection);
-        arrived.send(()).unwrap();
-        told.send(poll_fn(|cx| respond.poll_reset(cx)).await.unwrap()).unwrap();
-        driven
+        let tasks = drive(connection);
+        arrival_sender.send(()).unwrap();
+        reset_sender.send(poll_fn(|cx| respond.poll_reset(cx)).await.unwrap()).unwrap();
+        tasks
     };
-    let reason = play(member, async |mut client: Client| {
+    let reason = run_with_member(member, async |mut client: Client| {
         let response = client.post("/", "application/grpc", b"data");
-        has_arrived.await.unwrap();
+        arrival.await.unwrap();
         drop(response);
-        is_told.await.unwrap()
+        reset.await.unwrap()
     });
     assert_eq!(reason, Reason::CANCEL);
 }

@@ -1,4 +1,4 @@
-//! A client of HTTP/2 that sends whatever bytes it is given. No library would send what these tests need.
+//! A raw HTTP/2 client, for the invalid frames that no library would send.
 
 use std::{
     io::{ErrorKind, Read as _, Write as _},
@@ -9,7 +9,7 @@ use crate::workers::tests::site::Site;
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-// Types of frames (RFC 9113 §6).
+// Frame types (RFC 9113 §6).
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
 pub(super) const PRIORITY: u8 = 2;
@@ -21,11 +21,12 @@ pub(super) const GOAWAY: u8 = 7;
 pub(super) const WINDOW_UPDATE: u8 = 8;
 pub(super) const CONTINUATION: u8 = 9;
 
-// Their flags.
+// Frame flags.
 pub(super) const ACK: u8 = 1;
 pub(super) const END_STREAM: u8 = 1;
 pub(super) const END_HEADERS: u8 = 4;
 pub(super) const PADDED: u8 = 8;
+/// The flags of a HEADERS frame that is a complete request.
 pub(super) const WHOLE: u8 = END_STREAM | END_HEADERS;
 
 // Settings (§6.5.2).
@@ -34,10 +35,10 @@ pub(super) const ENABLE_PUSH: u16 = 2;
 pub(super) const INITIAL_WINDOW_SIZE: u16 = 4;
 pub(super) const MAX_FRAME_SIZE: u16 = 5;
 
-/// `GET http://a/`, as HPACK has it.
+/// The HPACK encoding of `GET http://a/`.
 pub(super) const GET: &[u8] = b"\x82\x86\x84\x01\x01a";
 
-/// A frame that has arrived.
+/// A received frame.
 #[derive(Debug)]
 pub(super) struct Frame {
     pub(super) kind: u8,
@@ -75,43 +76,43 @@ pub(super) fn cancel(stream: u32) -> Vec<u8> {
     frame(RST_STREAM, 0, stream, &u32::from(h2::Reason::CANCEL).to_be_bytes())
 }
 
-/// Headers as literals that no table keeps (RFC 7541 §6.2.2). Names and values are shorter than 127 bytes.
+/// Encodes headers as literals without indexing (RFC 7541 §6.2.2). Names and values must be shorter than 127
+/// bytes.
 pub(super) fn block(headers: &[(&str, &str)]) -> Vec<u8> {
     let text = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
     headers.iter().flat_map(|(name, value)| [vec![0], text(name), text(value)].concat()).collect()
 }
 
-/// The head of a request, with more headers.
-pub(super) fn request(method: &str, path: &str, more: &[(&str, &str)]) -> Vec<u8> {
-    block(&[&[(":method", method), (":scheme", "http"), (":path", path), (":authority", "a")], more].concat())
+/// The header block of a request, with `extra` headers after the pseudo-headers.
+pub(super) fn request(method: &str, path: &str, extra: &[(&str, &str)]) -> Vec<u8> {
+    block(
+        &[&[(":method", method), (":scheme", "http"), (":path", path), (":authority", "a")], extra].concat(),
+    )
 }
 
 pub(super) struct Connection(TcpStream);
 
 impl Connection {
-    /// One on which nothing was said yet.
-    pub(super) fn silent(site: &Site) -> Self {
+    /// Connects without sending the preface.
+    pub(super) fn without_preface(site: &Site) -> Self {
         Self(site.client().into_stream())
     }
 
-    /// One on which both sides have sent their settings, and acknowledged those of the other.
+    /// Connects, and exchanges and acknowledges SETTINGS.
     pub(super) fn open(site: &Site) -> Self {
-        let mut connection = Self::silent(site);
+        let mut connection = Self::without_preface(site);
         connection.send(&[PREFACE, &frame(SETTINGS, 0, 0, b"")].concat());
-        connection.until(|frame| frame.kind == SETTINGS && frame.flags == ACK);
+        connection.read_until(|frame| frame.kind == SETTINGS && frame.flags == ACK);
         connection.send(&frame(SETTINGS, ACK, 0, b""));
         connection
     }
 
-    /// The other side may end the connection before it has got everything.
+    /// Ignores errors, because the server may close the connection before it has read everything.
     pub(super) fn send(&mut self, bytes: &[u8]) {
         drop(self.0.write_all(bytes));
     }
 
-    /// The next frame; `None` when the connection has ended.
-    ///
-    /// # Errors
-    /// When the other side is silent.
+    /// Reads the next frame, or `None` if the connection is closed. Fails on a read timeout.
     pub(super) fn next(&mut self) -> Result<Option<Frame>, String> {
         let mut head = [0; 9];
         let read = self.0.read_exact(&mut head).and_then(|()| {
@@ -122,29 +123,30 @@ impl Connection {
         });
         match read {
             Ok(frame) => Ok(Some(frame)),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Err("nothing happens".to_owned()),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err("the read timed out".to_owned()),
             Err(_) => Ok(None),
         }
     }
 
-    /// All frames up to the first of a kind, which is the last.
+    /// Reads frames up to and including the first that matches `is_last`.
     #[track_caller]
-    pub(super) fn until(&mut self, mut is_last: impl FnMut(&Frame) -> bool) -> Vec<Frame> {
+    pub(super) fn read_until(&mut self, mut is_last: impl FnMut(&Frame) -> bool) -> Vec<Frame> {
         let mut frames = Vec::new();
         while !frames.last().is_some_and(&mut is_last) {
-            let Some(frame) = self.next().unwrap() else { panic!("the connection ends after {frames:?}") };
+            let Some(frame) = self.next().unwrap() else { panic!("the connection closed after {frames:?}") };
             frames.push(frame);
         }
         frames
     }
 
-    /// What the other side sends before it has answered two PINGs, one after the other. It answers the first before it sends what waits.
+    /// Reads all pending frames, using two PING round trips as a barrier. One is not enough, because its
+    /// acknowledgement overtakes queued frames.
     #[track_caller]
-    pub(super) fn until_calm(&mut self) -> Vec<Frame> {
+    pub(super) fn read_pending(&mut self) -> Vec<Frame> {
         let mut frames = Vec::new();
-        for word in [b"is calm?", b"is still"] {
-            self.send(&frame(PING, 0, 0, word));
-            frames.extend(self.until(|frame| frame.kind == PING && frame.data == word));
+        for payload in [b"is calm?", b"is still"] {
+            self.send(&frame(PING, 0, 0, payload));
+            frames.extend(self.read_until(|frame| frame.kind == PING && frame.data == payload));
             frames.pop();
         }
         frames

@@ -1,8 +1,8 @@
-//! Requests that are malformed, and those that only look so (RFC 9113 §8).
+//! Malformed and unusual but valid requests (RFC 9113 §8).
 
 use super::{
-    Then::{Malformed, Served},
-    hold,
+    Reaction::{Malformed, Served},
+    run_cases,
 };
 use crate::workers::tests::http2::raw::{
     DATA, END_HEADERS, END_STREAM, HEADERS, WHOLE, block, frame, request,
@@ -18,47 +18,48 @@ fn only(headers: &[(&str, &str)]) -> Vec<Vec<u8>> {
     vec![frame(HEADERS, WHOLE, 1, &block(headers))]
 }
 
-/// A proper request with one more header.
+/// A valid request plus one header.
 fn with(name: &str, value: &str) -> Vec<Vec<u8>> {
     only(&[METHOD, SCHEME, PATH, AUTHORITY, (name, value)])
 }
 
 #[test]
 #[rustfmt::skip]
-fn data_is_as_long_as_said_and_only_trailers_follow_it() {
+fn content_length_and_trailers_are_validated() {
     let post = |headers: &[_]| frame(HEADERS, END_HEADERS, 1, &request("POST", "/", headers));
-    let (long, data) = (|length| post(&[("content-length", length)]), |flags| frame(DATA, flags, 1, b"ab"));
-    let behind = |flags, header| vec![post(&[]), data(0), frame(HEADERS, flags, 1, &block(&[header]))];
-    hold(vec![
-        ("8.1", "trailers", behind(WHOLE, ("a", "b")), Served),
-        ("8.1", "trailers that do not end the stream", behind(END_HEADERS, ("a", "b")), Malformed),
-        ("8.1", "a pseudo-header among trailers", behind(WHOLE, METHOD), Malformed),
-        ("8.1", "the same behind data of a known length", vec![long("2"), data(0), frame(HEADERS, WHOLE, 1, b"\x82")], Malformed),
-        ("8.2.2", "a header of connections among trailers", behind(WHOLE, ("connection", "close")), Malformed),
-        ("8.2.1", "a trailer that begins with a space", behind(WHOLE, ("a", " b")), Malformed),
-        ("8.1.1", "as much data as said", vec![long("4"), data(0), data(END_STREAM)], Served),
-        ("8.1.1", "more data", vec![long("1"), data(END_STREAM)], Malformed),
-        ("8.1.1", "less data", vec![long("5"), data(0), data(END_STREAM)], Malformed),
-        ("8.1.1", "no data at all", with("content-length", "1"), Malformed),
+    let sized = |length| post(&[("content-length", length)]);
+    let data = |flags| frame(DATA, flags, 1, b"ab");
+    let trailer = |flags, header| vec![post(&[]), data(0), frame(HEADERS, flags, 1, &block(&[header]))];
+    run_cases(vec![
+        ("8.1", "trailers", trailer(WHOLE, ("a", "b")), Served),
+        ("8.1", "trailers that do not end the stream", trailer(END_HEADERS, ("a", "b")), Malformed),
+        ("8.1", "a pseudo-header among trailers", trailer(WHOLE, METHOD), Malformed),
+        ("8.1", "a pseudo-header after a fixed-length body", vec![sized("2"), data(0), frame(HEADERS, WHOLE, 1, b"\x82")], Malformed),
+        ("8.2.2", "a hop-by-hop header among trailers", trailer(WHOLE, ("connection", "close")), Malformed),
+        ("8.2.1", "a trailer that begins with a space", trailer(WHOLE, ("a", " b")), Malformed),
+        ("8.1.1", "body matches content-length", vec![sized("4"), data(0), data(END_STREAM)], Served),
+        ("8.1.1", "body too long", vec![sized("1"), data(END_STREAM)], Malformed),
+        ("8.1.1", "body too short", vec![sized("5"), data(0), data(END_STREAM)], Malformed),
+        ("8.1.1", "body missing", with("content-length", "1"), Malformed),
     ]);
 }
 
 #[test]
 #[rustfmt::skip]
-fn headers_mean_the_same_in_every_version_of_http() {
-    hold(vec![
-        ("8.2.1", "a capital in a name", with("A", "b"), Malformed),
+fn header_names_and_values_are_validated() {
+    run_cases(vec![
+        ("8.2.1", "upper case in a name", with("A", "b"), Malformed),
         ("8.2.1", "a space in a name", with("a b", "c"), Malformed),
         ("8.2.1", "a colon in a name", with("a:b", "c"), Malformed),
-        ("8.2.1", "a line's end in a name", with("a\r\nb", "c"), Malformed),
+        ("8.2.1", "CRLF in a name", with("a\r\nb", "c"), Malformed),
         ("8.2.1", "DEL in a name", with("a\x7f", "b"), Malformed),
-        ("8.2.1", "more than ASCII in a name", with("ä", "b"), Malformed),
+        ("8.2.1", "non-ASCII in a name", with("ä", "b"), Malformed),
         ("8.2.1", "no name", with("", "a"), Malformed),
         ("8.2.1", "NUL in a value", with("a", "b\0c"), Malformed),
         ("8.2.1", "LF in a value", with("a", "b\nc"), Malformed),
         ("8.2.1", "CR in a value", with("a", "b\rc"), Malformed),
         ("8.2.1", "a space before a value", with("a", " b"), Malformed),
-        ("8.2.1", "a tab behind a value", with("a", "b\t"), Malformed),
+        ("8.2.1", "a tab after a value", with("a", "b\t"), Malformed),
         ("8.2.1", "no value", with("a", ""), Served),
         ("8.2.2", "Connection", with("connection", "keep-alive"), Malformed),
         ("8.2.2", "Keep-Alive", with("keep-alive", "timeout=5"), Malformed),
@@ -72,12 +73,12 @@ fn headers_mean_the_same_in_every_version_of_http() {
 
 #[test]
 #[rustfmt::skip]
-fn pseudo_headers_come_first_and_once() {
+fn pseudo_headers_are_validated() {
     let path = |path| only(&[METHOD, SCHEME, (":path", path), AUTHORITY]);
-    hold(vec![
-        ("8.3", "an unknown one", with(":other", "a"), Malformed),
-        ("8.3", "one of answers", with(":status", "200"), Malformed),
-        ("8.3", "one behind a header", only(&[METHOD, SCHEME, AUTHORITY, ("a", "b"), PATH]), Malformed),
+    run_cases(vec![
+        ("8.3", "an unknown pseudo-header", with(":other", "a"), Malformed),
+        ("8.3", "a response pseudo-header", with(":status", "200"), Malformed),
+        ("8.3", "a pseudo-header after a field", only(&[METHOD, SCHEME, AUTHORITY, ("a", "b"), PATH]), Malformed),
         ("8.3", "two methods", with(":method", "GET"), Malformed),
         ("8.3", "two schemes", with(":scheme", "http"), Malformed),
         ("8.3", "two paths", with(":path", "/"), Malformed),

@@ -1,20 +1,20 @@
-//! Frames that come when their stream is in another state than they need (RFC 9113 §5.1).
+//! Frames received in each stream state (RFC 9113 §5.1).
 
 use h2::Reason;
 
-use super::{Then, hold, site};
+use super::{Reaction, run_cases, site};
 use crate::workers::tests::http2::raw::{
     CONTINUATION, Connection, DATA, END_HEADERS, END_STREAM, GET, HEADERS, PRIORITY, WHOLE, block, cancel,
     frame, request, window_update,
 };
 
-const PROTOCOL: Then = Then::ConnectionError(Reason::PROTOCOL_ERROR);
-const CLOSED: Then = Then::StreamError(Reason::STREAM_CLOSED);
-/// More than clients are allowed at once.
+const PROTOCOL: Reaction = Reaction::ConnectionError(Reason::PROTOCOL_ERROR);
+const CLOSED: Reaction = Reaction::StreamError(Reason::STREAM_CLOSED);
+/// Exceeds the concurrent stream limit.
 const MANY: u32 = 200;
 
-/// A request that is whole, and never answered.
-fn waiting(stream: u32) -> Vec<u8> {
+/// A complete request to which the member never responds.
+fn stalled(stream: u32) -> Vec<u8> {
     frame(HEADERS, WHOLE, stream, &request("GET", "/never", &[]))
 }
 
@@ -24,42 +24,43 @@ fn priority(stream: u32) -> Vec<u8> {
 
 #[test]
 #[rustfmt::skip]
-fn streams_take_only_the_frames_of_their_state() {
-    let (data, get) = (|| frame(DATA, END_STREAM, 1, b"a"), || frame(HEADERS, WHOLE, 1, GET));
+fn frames_are_validated_against_stream_state() {
+    let data = || frame(DATA, END_STREAM, 1, b"a");
+    let get = || frame(HEADERS, WHOLE, 1, GET);
     let trailers = frame(HEADERS, WHOLE, 1, &block(&[("a", "b")]));
     let open = frame(HEADERS, END_HEADERS, 1, &request("POST", "/", &[]));
-    hold(vec![
+    run_cases(vec![
         ("5.1", "DATA while idle", vec![data()], PROTOCOL),
         ("5.1", "RST_STREAM while idle", vec![cancel(1)], PROTOCOL),
         ("5.1", "WINDOW_UPDATE while idle", vec![window_update(1, 1)], PROTOCOL),
         ("5.1", "CONTINUATION while idle", vec![frame(CONTINUATION, END_HEADERS, 1, GET)], PROTOCOL),
-        ("5.1", "PRIORITY while idle", vec![priority(3), get()], Then::Served),
-        ("5.1", "DATA behind the end", vec![waiting(1), data()], CLOSED),
-        ("5.1", "HEADERS behind the end", vec![waiting(1), trailers], CLOSED),
-        ("5.1", "PRIORITY behind the end", vec![get(), priority(1)], Then::Served),
-        ("6.9", "WINDOW_UPDATE behind the end", vec![get(), window_update(1, 1)], Then::Served),
-        ("5.4.2", "RST_STREAM behind the end", vec![waiting(1), cancel(1)], Then::Nothing),
-        ("6.1", "DATA behind RST_STREAM", vec![open, cancel(1), data()], CLOSED),
-        ("5.1.1", "an even number", vec![frame(HEADERS, WHOLE, 2, GET)], PROTOCOL),
-        ("5.1.1", "a smaller number", vec![waiting(5), waiting(3)], PROTOCOL),
-        ("5.1.2", "too many", (0..MANY).map(|number| waiting(number * 2 + 1)).collect(), Then::StreamError(Reason::REFUSED_STREAM)),
+        ("5.1", "PRIORITY while idle", vec![priority(3), get()], Reaction::Served),
+        ("5.1", "DATA after END_STREAM", vec![stalled(1), data()], CLOSED),
+        ("5.1", "HEADERS after END_STREAM", vec![stalled(1), trailers], CLOSED),
+        ("5.1", "PRIORITY after END_STREAM", vec![get(), priority(1)], Reaction::Served),
+        ("6.9", "WINDOW_UPDATE after END_STREAM", vec![get(), window_update(1, 1)], Reaction::Served),
+        ("5.4.2", "RST_STREAM after END_STREAM", vec![stalled(1), cancel(1)], Reaction::Ignored),
+        ("6.1", "DATA after RST_STREAM", vec![open, cancel(1), data()], CLOSED),
+        ("5.1.1", "an even stream ID", vec![frame(HEADERS, WHOLE, 2, GET)], PROTOCOL),
+        ("5.1.1", "a lower stream ID", vec![stalled(5), stalled(3)], PROTOCOL),
+        ("5.1.2", "too many streams", (0..MANY).map(|number| stalled(number * 2 + 1)).collect(), Reaction::StreamError(Reason::REFUSED_STREAM)),
     ]);
 }
 
 #[test]
-fn stream_that_is_over_takes_what_may_have_been_on_its_way() {
+fn closed_stream_ignores_only_late_control_frames() {
     let site = site();
-    for (late, then) in [
-        (window_update(1, 1), Then::Nothing),
-        (cancel(1), Then::Nothing),
-        (priority(1), Then::Nothing),
+    for (late, expected) in [
+        (window_update(1, 1), Reaction::Ignored),
+        (cancel(1), Reaction::Ignored),
+        (priority(1), Reaction::Ignored),
         (frame(DATA, END_STREAM, 1, b"a"), CLOSED),
         (frame(HEADERS, WHOLE, 1, GET), CLOSED),
     ] {
         let mut connection = Connection::open(&site);
         connection.send(&frame(HEADERS, WHOLE, 1, GET));
-        Then::Served.follows(&mut connection).unwrap();
+        Reaction::Served.verify(&mut connection).unwrap();
         connection.send(&late);
-        assert_eq!(then.follows(&mut connection), Ok(()), "{late:?}");
+        assert_eq!(expected.verify(&mut connection), Ok(()), "{late:?}");
     }
 }
