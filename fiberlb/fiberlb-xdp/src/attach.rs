@@ -1,7 +1,7 @@
-//! Has the program run where packets arrive, for longer than the process lives.
+//! Attaches the program to interfaces, so that it outlives the process.
 //!
-//! What keeps it at an interface is a link, and a file in the kernel's file system for BPF keeps the link. The next process finds it there and puts
-//! its own program into it, between two packets.
+//! Each attachment is a BPF link pinned in the BPF file system. The next process opens the link and
+//! atomically replaces its program.
 
 use std::{
     fs, io,
@@ -19,17 +19,17 @@ use aya::{
 
 use crate::{Error, Interface};
 
-/// Where the program runs.
+/// The kernel hook that the program is attached to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Form {
-    /// In the drivers of network cards.
+pub enum AttachMode {
+    /// Native XDP, in the network card's driver.
     Xdp,
-    /// In the kernel's traffic control, on any interface.
+    /// Traffic control ingress, which works on any interface.
     Tc,
 }
 
-impl Form {
-    /// What begins the names of its links' files. With a dot, the kernel would refuse them.
+impl AttachMode {
+    /// The file name prefix of pinned links. The BPF file system rejects names with dots.
     fn prefix(self) -> &'static str {
         match self {
             Self::Xdp => "xdp-",
@@ -37,103 +37,110 @@ impl Form {
         }
     }
 
-    fn pin(self, folder: &Path, interface: &Interface) -> PathBuf {
-        folder.join(format!("{}{}", self.prefix(), interface.index))
+    fn pin_path(self, dir: &Path, interface: &Interface) -> PathBuf {
+        dir.join(format!("{}{}", self.prefix(), interface.index))
     }
 }
 
-/// Has the program run at these interfaces and no others. All of them have the same form, because what XDP sends out of another interface gets
-/// there only if that has XDP as well.
-pub(crate) fn attach(program: &mut Ebpf, folder: &Path, interfaces: &[Interface]) -> Result<Form, Error> {
-    let are_cards = interfaces.iter().all(|interface| interface.is_card);
-    let form = if are_cards && attach_all(Form::Xdp, program, folder, interfaces).is_ok() {
-        Form::Xdp
+/// Attaches the program to exactly these interfaces. All use the same mode, because XDP can redirect only to
+/// an interface that also has XDP.
+pub(crate) fn attach(program: &mut Ebpf, dir: &Path, interfaces: &[Interface]) -> Result<AttachMode, Error> {
+    let are_all_nics = interfaces.iter().all(|interface| interface.is_card);
+    let mode = if are_all_nics && attach_all(AttachMode::Xdp, program, dir, interfaces).is_ok() {
+        AttachMode::Xdp
     } else {
-        attach_all(Form::Tc, program, folder, interfaces)?;
-        Form::Tc
+        attach_all(AttachMode::Tc, program, dir, interfaces)?;
+        AttachMode::Tc
     };
-    let kept: Vec<PathBuf> = interfaces.iter().map(|interface| form.pin(folder, interface)).collect();
-    detach(folder, |pin| !kept.iter().any(|kept| kept == pin))?;
-    Ok(form)
+    let active: Vec<PathBuf> = interfaces.iter().map(|interface| mode.pin_path(dir, interface)).collect();
+    detach(dir, |pin| !active.iter().any(|active| active == pin))?;
+    Ok(mode)
 }
 
-/// Takes the program away where this is true of the link's file.
-fn detach(folder: &Path, is_gone: impl Fn(&Path) -> bool) -> io::Result<()> {
-    for entry in fs::read_dir(folder)? {
+/// Removes the pinned links whose paths match `is_stale`, which detaches the program.
+fn detach(dir: &Path, is_stale: impl Fn(&Path) -> bool) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
         let pin = entry?.path();
         let name = pin.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        let is_link = [Form::Xdp, Form::Tc].iter().any(|form| name.starts_with(form.prefix()));
-        if is_link && is_gone(&pin) {
+        let is_link = [AttachMode::Xdp, AttachMode::Tc].iter().any(|mode| name.starts_with(mode.prefix()));
+        if is_link && is_stale(&pin) {
             fs::remove_file(&pin)?;
         }
     }
     Ok(())
 }
 
-fn attach_all(form: Form, program: &mut Ebpf, folder: &Path, interfaces: &[Interface]) -> Result<(), Error> {
+fn attach_all(
+    mode: AttachMode,
+    program: &mut Ebpf,
+    dir: &Path,
+    interfaces: &[Interface],
+) -> Result<(), Error> {
     interfaces.iter().try_for_each(|interface| {
-        let pin = form.pin(folder, interface);
-        match form {
-            Form::Xdp => attach_xdp(program, &pin, interface),
-            Form::Tc => attach_tc(program, &pin, interface),
+        let pin = mode.pin_path(dir, interface);
+        match mode {
+            AttachMode::Xdp => attach_xdp(program, &pin, interface),
+            AttachMode::Tc => attach_tc(program, &pin, interface),
         }
     })
 }
 
-/// The link that a file keeps, if it is one of this kind.
-fn kept<L: TryFrom<FdLink>>(pin: &Path) -> Option<L> {
+/// Opens the link pinned at `pin`, if it exists and has type `L`.
+fn pinned_link<L: TryFrom<FdLink>>(pin: &Path) -> Option<L> {
     PinnedLink::from_pin(pin).ok().and_then(|link| L::try_from(FdLink::from(link)).ok())
 }
 
-/// Makes room for a new link where there may be one that cannot be used any more, such as that of an interface that is gone.
-fn clear(pin: &Path) -> io::Result<()> {
+/// Removes any stale pin, such as that of a deleted interface.
+fn remove_pin(pin: &Path) -> io::Result<()> {
     match fs::remove_file(pin) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
+        result => result,
     }
 }
 
-/// Makes a link outlive the process.
-fn keep(link: FdLink, pin: &Path) -> Result<(), Error> {
+/// Pins a link so that it outlives the process.
+fn pin_link(link: FdLink, pin: &Path) -> Result<(), Error> {
     drop(link.pin(pin)?);
     Ok(())
 }
 
 fn attach_xdp(program: &mut Ebpf, pin: &Path, interface: &Interface) -> Result<(), Error> {
-    let refused = |source| Error::Attach { interface: interface.name.clone(), source: Box::new(source) };
+    let attach_error = |source| Error::Attach { interface: interface.name.clone(), source: Box::new(source) };
     let program = program.program_mut("fiberlb_xdp").ok_or(Error::Missing("program for XDP"))?;
-    let program: &mut Xdp = program.try_into().map_err(refused)?;
-    load(program.load()).map_err(refused)?;
-    if let Some(Ok(id)) = kept(pin).map(|link| program.attach_to_link(link)) {
-        // The file keeps it.
-        drop(program.take_link(id).map_err(refused)?);
+    let program: &mut Xdp = program.try_into().map_err(attach_error)?;
+    ignore_already_loaded(program.load()).map_err(attach_error)?;
+    if let Some(Ok(id)) = pinned_link(pin).map(|link| program.attach_to_link(link)) {
+        // The pin keeps the link alive.
+        drop(program.take_link(id).map_err(attach_error)?);
         return Ok(());
     }
-    clear(pin)?;
-    let id = program.attach_to_if_index(interface.index, XdpMode::Driver).map_err(refused)?;
-    keep(program.take_link(id).map_err(refused)?.try_into()?, pin)
+    remove_pin(pin)?;
+    let id = program.attach_to_if_index(interface.index, XdpMode::Driver).map_err(attach_error)?;
+    let link = program.take_link(id).map_err(attach_error)?;
+    pin_link(link.try_into()?, pin)
 }
 
 fn attach_tc(program: &mut Ebpf, pin: &Path, interface: &Interface) -> Result<(), Error> {
-    let refused = |source| Error::Attach { interface: interface.name.clone(), source: Box::new(source) };
+    let attach_error = |source| Error::Attach { interface: interface.name.clone(), source: Box::new(source) };
     let program = program.program_mut("fiberlb_tc").ok_or(Error::Missing("program for TC"))?;
-    let program: &mut SchedClassifier = program.try_into().map_err(refused)?;
-    load(program.load()).map_err(refused)?;
-    if let Some(Ok(id)) = kept(pin).map(|link| program.attach_to_link(link)) {
-        drop(program.take_link(id).map_err(refused)?);
+    let program: &mut SchedClassifier = program.try_into().map_err(attach_error)?;
+    ignore_already_loaded(program.load()).map_err(attach_error)?;
+    if let Some(Ok(id)) = pinned_link(pin).map(|link| program.attach_to_link(link)) {
+        drop(program.take_link(id).map_err(attach_error)?);
         return Ok(());
     }
-    // Links of TC are there since Linux 6.6. What is older could not be replaced between two packets.
+    // TCX links need Linux 6.6. Older TC attachments cannot be replaced atomically.
     let options = TcAttachOptions::TcxOrder(LinkOrder::default());
-    clear(pin)?;
+    remove_pin(pin)?;
     let attached = program.attach_with_options(&interface.name, TcAttachType::Ingress, options);
-    keep(program.take_link(attached.map_err(refused)?).map_err(refused)?.try_into()?, pin)
+    let link = program.take_link(attached.map_err(attach_error)?).map_err(attach_error)?;
+    pin_link(link.try_into()?, pin)
 }
 
-/// It is loaded once for all interfaces.
-fn load(loaded: Result<(), ProgramError>) -> Result<(), ProgramError> {
-    match loaded {
+/// All interfaces share one loaded program, so loading it again is not an error.
+fn ignore_already_loaded(result: Result<(), ProgramError>) -> Result<(), ProgramError> {
+    match result {
         Err(ProgramError::AlreadyLoaded) => Ok(()),
-        loaded => loaded,
+        result => result,
     }
 }

@@ -9,43 +9,43 @@ use aya::{
     programs::{ProgramError, links::LinkError},
 };
 
-/// Why packets are not balanced in the kernel.
+/// An error from loading or configuring the kernel data path.
 #[derive(Debug, thiserror::Error)]
 #[expect(clippy::error_impl_error, reason = "the crate's only error; callers name it with the crate")]
 pub enum Error {
-    /// The folder cannot hold what outlives the process.
+    /// The pin directory is not in a BPF file system.
     #[error("{} is not in a file system of type bpf; `mount -t bpf bpf /sys/fs/bpf` mounts one", .0.display())]
     NoPins(PathBuf),
-    /// The kernel is too old, or the process has no right to load programs.
+    /// The kernel is too old, or the process lacks the capabilities to load eBPF programs.
     #[error(
         "could not load the eBPF program; it requires Linux 5.15, CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN"
     )]
     Load(#[source] Box<EbpfError>),
-    /// The same, of one of its forms.
+    /// The kernel refused to load or attach the XDP or TC program.
     #[error("could not attach the eBPF program to {interface}")]
     Attach {
-        /// Where it was to run.
+        /// The name of the interface.
         interface: String,
-        /// What the kernel says.
+        /// The kernel's error.
         #[source]
         source: Box<ProgramError>,
     },
-    /// What keeps the program at an interface cannot be kept itself.
+    /// The attachment is not a BPF link that can be pinned.
     #[error("cannot pin the eBPF program")]
     Link(#[from] LinkError),
-    /// The same.
+    /// A link could not be pinned in the BPF file system.
     #[error("cannot pin the eBPF program")]
     Pin(#[from] PinError),
-    /// The program and this crate are not of the same version.
+    /// The eBPF object lacks a program or map, so it does not match this crate's version.
     #[error("the program has no {0}")]
     Missing(&'static str),
-    /// A table cannot be read or written.
+    /// A map could not be read or written.
     #[error("could not access an eBPF map")]
     Table(#[from] MapError),
-    /// There are more than the tables can hold.
+    /// A map has no free slot.
     #[error("too many {0}")]
     Full(&'static str),
-    /// The folder or the interfaces cannot be read.
+    /// The pin directory or the network interfaces could not be accessed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -1,4 +1,4 @@
-//! The network interfaces of the machine.
+//! The node's network interfaces.
 
 use std::{collections::BTreeMap, io, net::IpAddr};
 
@@ -10,39 +10,41 @@ use rtnetlink::packet_route::{
 
 use crate::netlink;
 
-/// An interface on which there is Ethernet.
+/// An Ethernet interface.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Interface {
-    /// What the kernel calls it.
+    /// The kernel's interface index.
     pub index: u32,
-    /// What people call it.
+    /// The interface name, such as `eth0`.
     pub name: String,
-    /// Its own address on Ethernet.
+    /// The interface's MAC address.
     pub mac: [u8; 6],
-    /// It is a network card, also one of a virtual machine. Others, such as bridges and veth pairs, take what XDP sends only under conditions.
+    /// True for a physical or paravirtual network card. Software interfaces, such as bridges and veth pairs,
+    /// have only limited support for frames sent by XDP.
     pub is_card: bool,
-    /// Those that it has at the moment.
+    /// The IP addresses currently assigned.
     pub addresses: Vec<IpAddr>,
 }
 
-/// All that there are.
+/// Lists the node's Ethernet interfaces.
 ///
 /// # Errors
-/// The kernel does not tell.
+/// If `getifaddrs` fails.
 pub fn interfaces() -> io::Result<Vec<Interface>> {
-    let (mut links, mut addresses) = (Vec::new(), BTreeMap::<String, Vec<IpAddr>>::new());
-    for found in getifaddrs()? {
-        let Some(address) = found.address else { continue };
+    let mut links = Vec::new();
+    let mut addresses = BTreeMap::<String, Vec<IpAddr>>::new();
+    for entry in getifaddrs()? {
+        let Some(address) = entry.address else { continue };
         if let Some(address) = ip(&address) {
-            addresses.entry(found.interface_name).or_default().push(address);
+            addresses.entry(entry.interface_name).or_default().push(address);
         } else if let Some(link) = address.as_link_addr() {
-            links.push((found.interface_name, link.ifindex(), link.addr()));
+            links.push((entry.interface_name, link.ifindex(), link.addr()));
         }
     }
     let interface = |(name, index, mac): (String, usize, Option<[u8; 6]>)| {
         Some(Interface {
             index: u32::try_from(index).ok()?,
-            // Loopback has none.
+            // Skip loopback, whose MAC address is all zeros.
             mac: mac.filter(|mac| *mac != [0; 6])?,
             is_card: is_card(u32::try_from(index).ok()?).unwrap_or_default(),
             addresses: addresses.remove(&name).unwrap_or_default(),
@@ -52,7 +54,7 @@ pub fn interfaces() -> io::Result<Vec<Interface>> {
     Ok(links.into_iter().filter_map(interface).collect())
 }
 
-/// What the kernel makes itself is of some kind, such as `bridge`. A card has none.
+/// Software interfaces have a link kind, such as `bridge`. Network cards do not.
 fn is_card(index: u32) -> io::Result<bool> {
     let mut query = LinkMessage::default();
     query.header.index = index;

@@ -1,4 +1,4 @@
-//! The program with its tables, as FiberLB uses it.
+//! The interface through which FiberLB loads the program and updates its maps.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,206 +12,220 @@ use aya::{Ebpf, EbpfLoader, include_bytes_aligned};
 use nix::sys::statfs::{BPF_FS_MAGIC, statfs};
 
 use crate::{
-    Error, Form, Hop, Interface, Service, attach,
+    AttachMode, Error, Hop, Interface, Service, attach,
     layout::{
-        FORMAT, MEMBER_SLOTS, Member, MemberValue, NOBODY, SERVICE_SLOTS, ServiceKey, ServiceValue, VERDICTS,
-        slot_of_service, who,
+        FORMAT, MEMBER_SLOTS, Member, MemberValue, NO_MEMBER, SERVICE_SLOTS, ServiceKey, ServiceValue,
+        VERDICTS, member_identity, slot_of_service,
     },
     slots::Slots,
     tables::{NAMES, Tables},
 };
 
-/// Balances packets in the kernel. When this is dropped, the program goes on.
+/// A handle to the kernel data path. The program keeps running after this is dropped.
 #[derive(Debug)]
 pub struct Kernel {
     program: Ebpf,
     tables: Tables,
-    /// Where its files are.
-    folder: PathBuf,
+    /// The directory of the pinned maps and links.
+    pin_dir: PathBuf,
     services: Slots<ServiceKey>,
-    /// By the slots of their services, and their addresses.
+    /// Keyed by service slot and member address.
     members: Slots<(u32, SocketAddr)>,
-    written: Written,
+    cache: MapCache,
 }
 
-/// What is in the tables.
+/// A copy of the maps' contents, used to skip redundant writes.
 #[derive(Debug, Default)]
-struct Written {
+struct MapCache {
     services: BTreeMap<ServiceKey, ServiceValue>,
     members: BTreeMap<u32, MemberValue>,
-    /// By the slots of services: the places, and the slots of the members that they were made of.
+    /// By service slot: the Maglev table, and the member slots that its entries index.
     rings: BTreeMap<u32, (Arc<[u16]>, Vec<u32>)>,
-    /// The highest that a member has had.
-    id: u32,
+    /// The highest member ID assigned so far.
+    last_member_id: u32,
 }
 
 /// A member of a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seat {
-    /// Where it is. No two of a service are at the same place.
+pub struct ServiceMember {
+    /// The member's address, unique within its service.
     pub at: SocketAddr,
-    /// How it is reached. Without it, its clients go by the ordinary path.
+    /// The next hop to the member. Without one, its clients use the user-space proxy.
     pub hop: Option<Hop>,
-    /// It gets new clients.
+    /// Whether the member receives new flows.
     pub takes: bool,
-    /// Its checks fail, so that flows of UDP leave it.
+    /// The member fails its health checks, so its UDP flows move to other members.
     pub is_down: bool,
 }
 
-/// What has passed at a service since its slot is in use.
+/// A service's traffic counters, cumulative since its slot was first used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counted {
-    /// TCP connections, and flows of UDP.
+pub struct ServiceCounters {
+    /// TCP connections and UDP flows.
     pub flows: u64,
-    /// From clients, without headers.
+    /// Payload bytes from clients.
     pub received_bytes: u64,
-    /// To clients; none if members answer them directly.
+    /// Payload bytes to clients. Zero with direct server return.
     pub sent_bytes: u64,
 }
 
 impl Kernel {
-    /// Loads the program, which goes on with what earlier processes have left in the folder. That is in a file system of type `bpf`, and has no dots
-    /// in its name.
+    /// Loads the program, reusing the maps that earlier processes pinned under `dir`. The directory must be
+    /// in a BPF file system, and its name must not contain dots.
     ///
-    /// It takes a tenth of a second, in which the thread waits.
+    /// Blocks for about 100 ms.
     ///
     /// # Errors
-    /// There is no such folder, or the kernel does not take the program.
-    pub fn open(folder: &Path) -> Result<Self, Error> {
-        let folder = folder.join(FORMAT.to_string());
-        let parent = folder.ancestors().find(|parent| parent.exists()).unwrap_or(&folder);
+    /// [`Error::NoPins`] if `dir` is not in a BPF file system, and [`Error::Load`] if the kernel rejects the
+    /// program.
+    pub fn open(dir: &Path) -> Result<Self, Error> {
+        let pin_dir = dir.join(FORMAT.to_string());
+        let parent = pin_dir.ancestors().find(|parent| parent.exists()).unwrap_or(&pin_dir);
         if statfs(parent).map_err(io::Error::from)?.filesystem_type() != BPF_FS_MAGIC {
-            return Err(Error::NoPins(folder));
+            return Err(Error::NoPins(pin_dir));
         }
-        fs::create_dir_all(&folder)?;
+        fs::create_dir_all(&pin_dir)?;
         let mut loader = EbpfLoader::new();
         for name in NAMES {
-            loader.map_pin_path(name, folder.join(name));
+            loader.map_pin_path(name, pin_dir.join(name));
         }
         let loaded = loader.load(include_bytes_aligned!("../bpf/fiberlb.o"));
         let mut program = loaded.map_err(|error| Error::Load(Box::new(error)))?;
-        let tables = Tables::of(&mut program)?;
+        let tables = Tables::from_program(&mut program)?;
         let services = tables.services()?;
         let slots = services.iter().map(|(key, value)| (*key, slot_of_service(value)));
         let slots: BTreeMap<ServiceKey, u32> = slots.collect();
-        let known = (0_u32..).zip(tables.members()?);
-        let known = known.filter_map(|(slot, value)| Some((slot, value, who(&value)?)));
-        // A process that was killed may have left members of services that are gone.
-        let known = known.filter(|(_, _, (_, (service, _)))| slots.values().any(|slot| slot == service));
-        let known: Vec<_> = known.collect();
-        let members = known.iter().map(|(slot, _, (_, key))| (*key, *slot));
-        let written = Written {
-            members: known.iter().map(|(slot, value, _)| (*slot, *value)).collect(),
+        let existing = (0_u32..).zip(tables.members()?);
+        let existing = existing.filter_map(|(slot, value)| Some((slot, value, member_identity(&value)?)));
+        // A killed process may have left behind members of deleted services.
+        let existing =
+            existing.filter(|(_, _, (_, (service, _)))| slots.values().any(|slot| slot == service));
+        let existing: Vec<_> = existing.collect();
+        let members = existing.iter().map(|(slot, _, (_, key))| (*key, *slot));
+        let cache = MapCache {
+            members: existing.iter().map(|(slot, value, _)| (*slot, *value)).collect(),
             rings: BTreeMap::new(),
-            id: known.iter().map(|(_, _, (id, _))| *id).max().unwrap_or_default(),
+            last_member_id: existing.iter().map(|(_, _, (id, _))| *id).max().unwrap_or_default(),
             services,
         };
         Ok(Self {
             program,
             tables,
-            folder,
+            pin_dir,
             services: Slots::new(SERVICE_SLOTS, slots),
             members: Slots::new(MEMBER_SLOTS, members.collect()),
-            written,
+            cache,
         })
     }
 
-    /// Has the program run at these interfaces and at no others: all by which clients or members are reached.
+    /// Attaches the program to exactly these interfaces, which must include all that lead to clients or
+    /// members.
     ///
     /// # Errors
-    /// The kernel does not let it run there.
-    pub fn attach(&mut self, interfaces: &[Interface]) -> Result<Form, Error> {
+    /// [`Error::Attach`] if the kernel refuses to attach the program.
+    pub fn attach(&mut self, interfaces: &[Interface]) -> Result<AttachMode, Error> {
         interfaces.iter().try_for_each(|interface| self.tables.put_interface(interface))?;
-        attach::attach(&mut self.program, &self.folder, interfaces)
+        attach::attach(&mut self.program, &self.pin_dir, interfaces)
     }
 
-    /// Balances a service from now on, or in another way than before. `places` are those of Maglev's table, by the members' positions in `seats`.
-    /// Only what is new is written, so this can be called as often as anybody likes.
+    /// Adds or updates a service. Each entry of the Maglev table `maglev` is an index into `members`. Only
+    /// changes are written, so repeated calls are cheap.
     ///
     /// # Errors
-    /// There is no room for it, and all stays as it was; or a table cannot be written.
-    pub fn put(&mut self, service: &Service, seats: &[Seat], places: &Arc<[u16]>) -> Result<(), Error> {
+    /// [`Error::Full`] if no service or member slot is free, in which case the service keeps its previous
+    /// Maglev table. [`Error::Table`] if a map cannot be written.
+    pub fn put(
+        &mut self,
+        service: &Service,
+        members: &[ServiceMember],
+        maglev: &Arc<[u16]>,
+    ) -> Result<(), Error> {
         let key = service.key();
-        let slot = self.services.take(key).ok_or(Error::Full("services"))?;
-        let seated = seats.iter().map(|seat| self.seat(slot, seat));
-        let seated = seated.collect::<Result<Vec<u32>, Error>>()?;
-        let is_same =
-            |(before, members): &(Arc<[u16]>, Vec<u32>)| Arc::ptr_eq(before, places) && *members == seated;
-        if !self.written.rings.get(&slot).is_some_and(is_same) {
-            let member = |position: &u16| {
-                let member = seated.get(usize::from(*position)).and_then(|slot| u16::try_from(*slot).ok());
-                member.unwrap_or(NOBODY)
+        let slot = self.services.get_or_allocate(key).ok_or(Error::Full("services"))?;
+        let member_slots = members.iter().map(|member| self.put_member(slot, member));
+        let member_slots = member_slots.collect::<Result<Vec<u32>, Error>>()?;
+        let is_same = |(previous, slots): &(Arc<[u16]>, Vec<u32>)| {
+            Arc::ptr_eq(previous, maglev) && *slots == member_slots
+        };
+        if !self.cache.rings.get(&slot).is_some_and(is_same) {
+            let slot_at = |position: &u16| {
+                let member =
+                    member_slots.get(usize::from(*position)).and_then(|slot| u16::try_from(*slot).ok());
+                member.unwrap_or(NO_MEMBER)
             };
-            self.tables.put_ring(slot, places.iter().map(member).collect(), NOBODY)?;
-            self.written.rings.insert(slot, (Arc::clone(places), seated));
-            let ours = |at: &SocketAddr| seats.iter().any(|seat| seat.at == *at);
-            self.dismiss(|(service, at)| *service != slot || ours(at))?;
+            self.tables.put_ring(slot, maglev.iter().map(slot_at).collect(), NO_MEMBER)?;
+            self.cache.rings.insert(slot, (Arc::clone(maglev), member_slots));
+            let is_current = |at: &SocketAddr| members.iter().any(|member| member.at == *at);
+            self.retain_members(|(service, at)| *service != slot || is_current(at))?;
         }
         let value = service.value(slot);
-        if self.written.services.get(&key) != Some(&value) {
+        if self.cache.services.get(&key) != Some(&value) {
             self.tables.put_service(&key, &value)?;
-            self.written.services.insert(key, value);
+            self.cache.services.insert(key, value);
         }
         Ok(())
     }
 
-    /// Balances these services and no others. Flows of the others go on; their new clients go by the ordinary path.
+    /// Removes all services except these. Established flows of removed services continue, and their new
+    /// clients use the user-space proxy.
     ///
     /// # Errors
-    /// A table cannot be written.
+    /// [`Error::Table`] if a map cannot be written.
     pub fn retain(&mut self, services: &[Service]) -> Result<(), Error> {
-        let kept: BTreeSet<ServiceKey> = services.iter().map(Service::key).collect();
-        let gone = self.services.retain(|key| kept.contains(key));
-        if gone.is_empty() {
+        let retained: BTreeSet<ServiceKey> = services.iter().map(Service::key).collect();
+        let removed = self.services.retain(|key| retained.contains(key));
+        if removed.is_empty() {
             return Ok(());
         }
-        for (key, slot) in &gone {
+        for (key, slot) in &removed {
             self.tables.remove_service(key)?;
-            self.written.services.remove(key);
-            self.written.rings.remove(slot);
+            self.cache.services.remove(key);
+            self.cache.rings.remove(slot);
         }
-        self.dismiss(|(service, _)| !gone.iter().any(|(_, slot)| slot == service))
+        self.retain_members(|(service, _)| !removed.iter().any(|(_, slot)| slot == service))
     }
 
-    /// What has passed at a service.
+    /// Returns a service's traffic counters.
     ///
     /// # Errors
-    /// The table cannot be read.
-    pub fn counted(&self, service: &Service) -> Result<Counted, Error> {
-        let Some(slot) = self.services.get(&service.key()) else { return Ok(Counted::default()) };
-        let [flows, _ended, received_bytes, sent_bytes, ..] = self.tables.counters(slot)?;
-        Ok(Counted { flows, received_bytes, sent_bytes })
+    /// [`Error::Table`] if the map cannot be read.
+    pub fn counted(&self, service: &Service) -> Result<ServiceCounters, Error> {
+        let Some(slot) = self.services.get(&service.key()) else { return Ok(ServiceCounters::default()) };
+        let [flows, _closed, received_bytes, sent_bytes, ..] = self.tables.counters(slot)?;
+        Ok(ServiceCounters { flows, received_bytes, sent_bytes })
     }
 
-    /// How many packets had each of the [`VERDICTS`].
+    /// Returns the packet count for each of the [`VERDICTS`].
     ///
     /// # Errors
-    /// The table cannot be read.
+    /// [`Error::Table`] if the map cannot be read.
     pub fn verdicts(&self) -> Result<[u64; VERDICTS.len()], Error> {
         Ok(self.tables.verdicts()?)
     }
 
     /// Writes a member, and returns its slot.
-    fn seat(&mut self, service: u32, seat: &Seat) -> Result<u32, Error> {
-        let Seat { at, hop, takes, is_down } = *seat;
-        let slot = self.members.take((service, at)).ok_or(Error::Full("members"))?;
-        let before = self.written.members.get(&slot);
-        let known = before.and_then(who).filter(|(_, key)| *key == (service, at)).map(|(id, _)| id);
-        let id = known.unwrap_or_else(|| self.written.id.wrapping_add(1).max(1));
+    fn put_member(&mut self, service: u32, member: &ServiceMember) -> Result<u32, Error> {
+        let ServiceMember { at, hop, takes, is_down } = *member;
+        let slot = self.members.get_or_allocate((service, at)).ok_or(Error::Full("members"))?;
+        let previous = self.cache.members.get(&slot);
+        let existing_id =
+            previous.and_then(member_identity).filter(|(_, key)| *key == (service, at)).map(|(id, _)| id);
+        let id = existing_id.unwrap_or_else(|| self.cache.last_member_id.wrapping_add(1).max(1));
         let value = Member { at, hop, takes, is_down, id, service }.value();
-        if before != Some(&value) {
+        if previous != Some(&value) {
             self.tables.put_member(slot, &value)?;
-            self.written.members.insert(slot, value);
-            self.written.id = self.written.id.max(id);
+            self.cache.members.insert(slot, value);
+            self.cache.last_member_id = self.cache.last_member_id.max(id);
         }
         Ok(slot)
     }
 
-    /// Frees the slots of members for whom this is not true. They get nobody new, also by places that are just being read.
-    fn dismiss(&mut self, is_kept: impl Fn(&(u32, SocketAddr)) -> bool) -> Result<(), Error> {
-        for (_, slot) in self.members.retain(is_kept) {
+    /// Frees the slots of the members that fail the predicate. Their entries are zeroed, so that they get no
+    /// new flows even from a Maglev table that is still being read.
+    fn retain_members(&mut self, should_retain: impl Fn(&(u32, SocketAddr)) -> bool) -> Result<(), Error> {
+        for (_, slot) in self.members.retain(should_retain) {
             self.tables.put_member(slot, &[0; size_of::<MemberValue>()])?;
-            self.written.members.remove(&slot);
+            self.cache.members.remove(&slot);
         }
         Ok(())
     }

@@ -9,26 +9,29 @@ use std::{
 
 use crate::Hop;
 
-/// The tables of programs with another format are not used. Whoever changes `bpf/layout.h` makes it one higher.
+/// The version of the map layout. Increment it with every change to `bpf/layout.h`; maps of other versions
+/// are not reused.
 pub(crate) const FORMAT: u32 = 1;
 
+/// The number of entries in a Maglev table.
 pub(crate) const PLACES: usize = 65_537;
-/// Slots of the tables. They are twice as many as may be in use, since new services and members come before old ones go.
+/// The map capacities. They are twice the limits, because new services and members are added before old ones
+/// are removed.
 pub(crate) const SERVICE_SLOTS: u32 = 2_048;
 pub(crate) const MEMBER_SLOTS: u32 = 32_768;
-/// Services at the same time.
+/// The maximum number of services.
 pub const SERVICES_MAX: usize = SERVICE_SLOTS as usize / 2;
-/// Members of all services together.
+/// The maximum number of members across all services.
 pub const MEMBERS_MAX: usize = MEMBER_SLOTS as usize / 2;
-/// A place that nobody has.
-pub(crate) const NOBODY: u16 = 0xffff;
+/// Marks an empty Maglev table entry. It must match the value in `bpf/layout.h`.
+pub(crate) const NO_MEMBER: u16 = 0xffff;
 
 pub(crate) type ServiceKey = [u8; 20];
 pub(crate) type ServiceValue = [u8; 8];
 pub(crate) type MemberValue = [u8; 44];
-/// Maglev's table, by the members' slots.
-pub(crate) type Places = [u16; PLACES];
-/// Flows, connections that have ended, bytes received and sent, packets received and sent.
+/// A Maglev lookup table whose entries are member slots.
+pub(crate) type MaglevTable = [u16; PLACES];
+/// In order: flows, closed connections, bytes received, bytes sent, packets received, packets sent.
 pub(crate) type Counters = [u64; 6];
 
 const BY_ADDRESS: u8 = 1;
@@ -37,7 +40,8 @@ const ADOPTS: u8 = 4;
 const TAKES: u8 = 1;
 const IS_DOWN: u8 = 2;
 
-/// What became of packets for services that were not simply balanced. `true`: they went on by the ordinary path.
+/// The metric labels of the exceptional outcomes for a service's packets. The flag is true if such packets
+/// are left to the user-space proxy.
 pub const VERDICTS: [(&str, bool); 6] = [
     ("no_member", true),
     ("no_connection", true),
@@ -47,33 +51,33 @@ pub const VERDICTS: [(&str, bool); 6] = [
     ("error_passed_on", false),
 ];
 
-/// What ports are ports of.
+/// The transport protocol of a service. The discriminant is its IP protocol number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Transport {
-    /// Only a SYN begins a flow.
+    /// Only a SYN starts a flow.
     Tcp = 6,
-    /// Each datagram may begin one.
+    /// Any datagram can start a flow.
     Udp = 17,
 }
 
-/// Where clients connect, and how they are balanced.
+/// A virtual address and port, with its balancing options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Service {
-    /// One address, never all.
+    /// The address that clients connect to. It must not be a wildcard.
     pub at: SocketAddr,
-    /// What the port is a port of.
+    /// TCP or UDP.
     pub transport: Transport,
-    /// All flows from an address go to the same member.
+    /// Hash only the source address, so that all of a client's flows go to one member.
     pub is_by_address: bool,
-    /// Members have the service's address themselves, and answer clients without us.
+    /// Direct server return: members also have the service's address, and reply to clients directly.
     pub is_direct: bool,
-    /// TCP connections that have begun at another machine go on here.
+    /// Accept TCP connections that were established through another node.
     pub adopts: bool,
-    /// A flow of UDP that was silent for so long has ended.
+    /// The idle timeout of UDP flows.
     pub silence: Duration,
 }
 
-/// As IPv6 has it.
+/// The address as 16 bytes, with IPv4 mapped to IPv6.
 fn octets(address: IpAddr) -> [u8; 16] {
     match address {
         IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
@@ -81,35 +85,35 @@ fn octets(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// Puts parts behind each other. What is left at the end is zero.
-fn joined<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
-    let mut joined = [0; BYTES];
+/// Concatenates `parts` and pads the result with zeros.
+fn concat_padded<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
+    let mut output = [0; BYTES];
     let bytes = parts.iter().copied().flatten();
-    joined.iter_mut().zip(bytes).for_each(|(place, byte)| *place = *byte);
-    joined
+    output.iter_mut().zip(bytes).for_each(|(target, byte)| *target = *byte);
+    output
 }
 
 impl Service {
     pub(crate) fn key(&self) -> ServiceKey {
-        joined(&[&octets(self.at.ip()), &self.at.port().to_be_bytes(), &[self.transport as u8]])
+        concat_padded(&[&octets(self.at.ip()), &self.at.port().to_be_bytes(), &[self.transport as u8]])
     }
 
     pub(crate) fn value(&self, slot: u32) -> ServiceValue {
         let flags = [(self.is_by_address, BY_ADDRESS), (self.is_direct, IS_DIRECT), (self.adopts, ADOPTS)];
         let flags = flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum::<u8>();
-        // The program's clock ticks each 2^30 ns.
+        // The program's clock ticks every 2^30 ns.
         let ticks = u16::try_from(self.silence.as_nanos() >> 30).unwrap_or(u16::MAX);
-        joined(&[&slot.to_ne_bytes(), &ticks.to_ne_bytes(), &[flags]])
+        concat_padded(&[&slot.to_ne_bytes(), &ticks.to_ne_bytes(), &[flags]])
     }
 }
 
-/// The slot that a service has in the other tables.
+/// Decodes a service's slot, which is its index in the other maps.
 pub(crate) fn slot_of_service(value: &ServiceValue) -> u32 {
     let [a, b, c, d, ..] = *value;
     u32::from_ne_bytes([a, b, c, d])
 }
 
-/// A member as the program has it.
+/// An entry of the members map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) at: SocketAddr,
@@ -126,7 +130,7 @@ impl Member {
         let (to, from, interface) =
             self.hop.map_or(([0; 6], [0; 6], 0), |hop| (hop.to, hop.from, hop.interface));
         let flags = u8::from(self.takes) * TAKES + u8::from(self.is_down) * IS_DOWN;
-        joined(&[
+        concat_padded(&[
             &octets(self.at.ip()),
             &to,
             &from,
@@ -139,13 +143,14 @@ impl Member {
     }
 }
 
-/// Who has a slot for members: the service's slot and the member's address and port. Nobody has had one with the id 0.
-pub(crate) fn who(value: &MemberValue) -> Option<(u32, (u32, SocketAddr))> {
-    let word = |at: usize| value.get(at..at + 4)?.try_into().ok().map(u32::from_ne_bytes);
+/// Decodes a member entry as `(id, (service slot, address))`. Returns `None` for an unused slot, whose ID
+/// is 0.
+pub(crate) fn member_identity(value: &MemberValue) -> Option<(u32, (u32, SocketAddr))> {
+    let u32_at = |offset: usize| value.get(offset..offset + 4)?.try_into().ok().map(u32::from_ne_bytes);
     let octets: [u8; 16] = value.get(..16)?.try_into().ok()?;
     let port = u16::from_be_bytes(value.get(40..42)?.try_into().ok()?);
-    let id = word(32).filter(|id| *id > 0)?;
-    Some((id, (word(36)?, SocketAddr::new(IpAddr::from(octets).to_canonical(), port))))
+    let id = u32_at(32).filter(|id| *id > 0)?;
+    Some((id, (u32_at(36)?, SocketAddr::new(IpAddr::from(octets).to_canonical(), port))))
 }
 
 #[cfg(test)]
@@ -162,7 +167,7 @@ mod tests {
     };
 
     #[test]
-    fn service_is_found_by_the_headers_of_packets() {
+    fn service_key_and_value_match_layout() {
         let key = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 0, 0, 100, 0, 53, 17, 0];
         assert_eq!(SERVICE.key(), key);
         let value = SERVICE.value(7);
@@ -173,13 +178,13 @@ mod tests {
     }
 
     #[test]
-    fn next_process_knows_whose_a_slot_is() {
+    fn member_identity_round_trips() {
         for at in ["10.0.0.5:8080", "[fd00::5]:8080"] {
             let at = at.parse().unwrap();
             let hop = Some(Hop { to: [2; 6], from: [4; 6], interface: 3 });
             let member = Member { at, hop, takes: true, is_down: false, id: 9, service: 7 };
-            assert_eq!(who(&member.value()), Some((9, (7, at))));
+            assert_eq!(member_identity(&member.value()), Some((9, (7, at))));
         }
-        assert_eq!(who(&[0; 44]), None);
+        assert_eq!(member_identity(&[0; 44]), None);
     }
 }

@@ -1,15 +1,16 @@
-//! FiberLB's path for packets in the kernel: an eBPF program, and what loads it and tells it whom to balance.
+//! FiberLB's kernel data path: an eBPF program, and the code that loads and configures it.
 //!
-//! The program (`bpf/`, in C) runs where packets arrive, before the kernel's own stack: for XDP on network cards, for TC on all other interfaces.
-//! It is compiled by `bpf/compile.sh`, and the object is in the repository, so that nobody needs a compiler for it; `cargo xtask tidy` compares
-//! them. [`Kernel`] loads it, and writes the tables by which it works: services, their members, and Maglev's table of `fiberlb-balance`. How
-//! members are reached on Ethernet, [`Hop::find`] asks the kernel.
+//! The program (`bpf/`, in C) runs on ingress, before the network stack: as XDP on network cards, and as TC
+//! on other interfaces. `bpf/compile.sh` builds it. The object file is checked in so that building this crate
+//! needs no BPF compiler, and `cargo xtask tidy` checks that it matches the source. [`Kernel`] loads the
+//! program and writes its maps: services, members, and the Maglev tables from `fiberlb-balance`.
+//! [`Hop::find`] looks up each member's Ethernet next hop.
 //!
 //! # Invariants
-//! - The program and its tables outlive the process: they are pinned in a file system of the kernel's. The next process goes on with the tables,
-//!   and its program takes the place of the old one between two packets.
-//! - What the program does not do itself goes on to the stack, as if it were not there.
-//! - No table ever refers to a member that is not written yet.
+//! - The program and its maps are pinned in the BPF file system, so they outlive the process. The next
+//!   process reuses the maps and replaces the program atomically.
+//! - Packets that the program does not handle reach the network stack unchanged.
+//! - No map refers to a member before that member has been written.
 #![forbid(unsafe_code)]
 
 mod attach;
@@ -26,10 +27,10 @@ mod tables;
 mod tests;
 
 pub use self::{
-    attach::Form,
+    attach::AttachMode,
     error::Error,
     hop::Hop,
     interface::{Interface, interfaces},
-    kernel::{Counted, Kernel, Seat},
+    kernel::{Kernel, ServiceCounters, ServiceMember},
     layout::{MEMBERS_MAX, SERVICES_MAX, Service, Transport, VERDICTS},
 };

@@ -16,12 +16,14 @@ pub fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<Route
     let mut request = NetlinkMessage::from(message);
     request.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
     request.finalize();
-    let (socket, mut bytes) = (Socket::new(NETLINK_ROUTE)?, vec![0; request.buffer_len()]);
+    let socket = Socket::new(NETLINK_ROUTE)?;
+    let mut bytes = vec![0; request.buffer_len()];
     request.serialize(&mut bytes);
     socket.send(&bytes, 0)?;
     let mut messages = Vec::new();
     loop {
-        let ((datagram, _sender), mut offset) = (socket.recv_from_full()?, 0);
+        let (datagram, _sender) = socket.recv_from_full()?;
+        let mut offset = 0;
         while offset < datagram.len() {
             let response = NetlinkMessage::deserialize(&datagram[offset..]).map_err(io::Error::other)?;
             offset += (response.header.length as usize).next_multiple_of(4);

@@ -1,4 +1,4 @@
-//! The tables by which the program works. What is written here is in force for the next packet.
+//! The program's eBPF maps. A write takes effect for the next packet.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -9,15 +9,15 @@ use aya::{
 
 use crate::{
     Error, Interface,
-    layout::{Counters, MemberValue, PLACES, Places, ServiceKey, ServiceValue, VERDICTS},
+    layout::{Counters, MaglevTable, MemberValue, PLACES, ServiceKey, ServiceValue, VERDICTS},
 };
 
-/// What the program calls them. The first two are its own.
+/// The names of the maps. Only the program itself uses the first two.
 pub(crate) const NAMES: [&str; 8] =
     ["flows", "fragments", "services", "members", "rings", "interfaces", "counters", "verdicts"];
 
-/// One element, which is the whole of Maglev's table.
-type Ring = Array<MapData, Places>;
+/// An array with a single element: a whole Maglev table.
+type Ring = Array<MapData, MaglevTable>;
 
 pub(crate) struct Tables {
     services: HashMap<MapData, ServiceKey, ServiceValue>,
@@ -28,7 +28,7 @@ pub(crate) struct Tables {
     verdicts: PerCpuArray<MapData, u64>,
 }
 
-/// What is in them is the kernel's to show.
+/// Omits the contents, which live in the kernel.
 impl fmt::Debug for Tables {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tables").finish_non_exhaustive()
@@ -40,8 +40,8 @@ fn table<T: TryFrom<Map, Error = MapError>>(program: &mut Ebpf, name: &'static s
 }
 
 impl Tables {
-    /// Those of a program that is loaded.
-    pub(crate) fn of(program: &mut Ebpf) -> Result<Self, Error> {
+    /// Takes the maps of a loaded program.
+    pub(crate) fn from_program(program: &mut Ebpf) -> Result<Self, Error> {
         Ok(Self {
             services: table(program, "services")?,
             members: table(program, "members")?,
@@ -52,12 +52,12 @@ impl Tables {
         })
     }
 
-    /// What earlier processes have written.
+    /// Reads all services, including those written by earlier processes.
     pub(crate) fn services(&self) -> Result<BTreeMap<ServiceKey, ServiceValue>, MapError> {
         self.services.iter().collect()
     }
 
-    /// The same, in the order of the slots.
+    /// Reads all member entries, in slot order.
     pub(crate) fn members(&self) -> Result<Vec<MemberValue>, MapError> {
         self.members.iter().collect()
     }
@@ -69,7 +69,7 @@ impl Tables {
     pub(crate) fn remove_service(&mut self, key: &ServiceKey) -> Result<(), MapError> {
         match self.services.remove(key) {
             Err(MapError::KeyNotFound) => Ok(()),
-            removed => removed,
+            result => result,
         }
     }
 
@@ -77,33 +77,38 @@ impl Tables {
         self.members.set(slot, value, 0)
     }
 
-    /// Gives a service another table of members, in place of the one it has. A shorter list than there are places leaves the others to nobody.
-    pub(crate) fn put_ring(&mut self, service: u32, mut members: Vec<u16>, nobody: u16) -> Result<(), Error> {
-        members.resize(PLACES, nobody);
-        let places: Box<Places> =
+    /// Replaces a service's Maglev table. If `members` is too short, it is padded with `no_member`.
+    pub(crate) fn put_ring(
+        &mut self,
+        service: u32,
+        mut members: Vec<u16>,
+        no_member: u16,
+    ) -> Result<(), Error> {
+        members.resize(PLACES, no_member);
+        let maglev: Box<MaglevTable> =
             members.into_boxed_slice().try_into().map_err(|_other_length| Error::Full("places"))?;
         let mut ring = Ring::create(1, 0)?;
-        ring.set(0, *places, 0)?;
+        ring.set(0, *maglev, 0)?;
         Ok(self.rings.set(service, &ring, 0)?)
     }
 
-    /// Says at which interfaces packets are the machine's own.
+    /// Registers an interface's MAC address, by which the program recognizes frames for this node.
     pub(crate) fn put_interface(&mut self, interface: &Interface) -> Result<(), MapError> {
         let [a, b, c, d, e, f] = interface.mac;
         self.interfaces.insert(interface.index, u64::from_ne_bytes([a, b, c, d, e, f, 0, 0]), 0)
     }
 
-    /// What all processors have counted for a service.
+    /// A service's counters, summed over all CPUs.
     pub(crate) fn counters(&self, service: u32) -> Result<Counters, MapError> {
-        let each = self.counters.get(&service, 0)?;
-        Ok(each.iter().fold([0; 6], |sums, counts| {
+        let per_cpu = self.counters.get(&service, 0)?;
+        Ok(per_cpu.iter().fold([0; 6], |sums, counts| {
             let mut sums = sums;
             sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum = sum.wrapping_add(*count));
             sums
         }))
     }
 
-    /// How many packets had each verdict.
+    /// The packet count of each verdict, summed over all CPUs.
     pub(crate) fn verdicts(&self) -> Result<[u64; VERDICTS.len()], MapError> {
         let mut sums = [0; VERDICTS.len()];
         for (verdict, sum) in (0_u32..).zip(&mut sums) {

@@ -1,4 +1,4 @@
-//! Packets in and out of the program, in both of its forms.
+//! Packet-level tests of the eBPF program, in both XDP and TC mode.
 
 mod frames;
 mod site;
@@ -9,41 +9,41 @@ use std::{
     sync::Arc,
 };
 
-use fiberlb_balance::{Algorithm, Pool, Rules, Seat};
+use fiberlb_balance::{Algorithm, MemberSlot, Pool, Rules};
 
 use self::{
     frames::{ACK, FIN, Packet, RST, SYN},
-    site::{Fate, MEMBER, ROUTER, Site, each},
+    site::{MEMBER_MAC, Outcome, ROUTER_MAC, Site, for_each_variant},
 };
 
-/// A packet as the member gets it.
+/// The packet that the member should receive after NAT with source port `port`.
 fn translated(site: &Site<'_>, packet: &Packet, port: u16) -> Packet {
     Packet {
-        to_mac: MEMBER,
+        to_mac: MEMBER_MAC,
         from_mac: packet.to_mac,
         from: (site.service.at.ip(), port).into(),
         to: site.member,
-        hops: packet.hops - 1,
+        ttl: packet.ttl - 1,
         ..packet.clone()
     }
 }
 
 #[test]
 #[ignore = "needs root"]
-fn members_get_packets_and_clients_their_answers() {
-    each(|site| {
-        let first = Packet { data: b"hello".to_vec(), ..site.first() };
-        assert_eq!(site.pass(&first), translated(site, &first, 5_000));
-        let answer = Packet { data: b"world!".to_vec(), ..site.answer(5_000) };
+fn nat_translates_requests_and_replies() {
+    for_each_variant(|site| {
+        let first = Packet { data: b"hello".to_vec(), ..site.first_packet() };
+        assert_eq!(site.forward(&first), translated(site, &first, 5_000));
+        let reply = Packet { data: b"world!".to_vec(), ..site.reply(5_000) };
         let to_client = Packet {
-            to_mac: ROUTER,
+            to_mac: ROUTER_MAC,
             from_mac: first.to_mac,
             from: site.service.at,
             to: site.client,
-            hops: 63,
-            ..answer.clone()
+            ttl: 63,
+            ..reply.clone()
         };
-        assert_eq!(site.pass(&answer), to_client);
+        assert_eq!(site.forward(&reply), to_client);
         let [flows, _, received, sent, ..] = site.tables.counters(site.slot).unwrap();
         assert_eq!((flows, received, sent), (1, 5, 6));
     });
@@ -51,176 +51,180 @@ fn members_get_packets_and_clients_their_answers() {
 
 #[test]
 #[ignore = "needs root"]
-fn two_clients_with_the_same_port_have_two_towards_the_member() {
-    each(|site| {
-        let first = site.first();
-        site.pass(&first);
+fn colliding_client_ports_get_distinct_nat_ports() {
+    for_each_variant(|site| {
+        let first = site.first_packet();
+        site.forward(&first);
         let ip: IpAddr = if site.client.is_ipv6() { "2001:db8::8" } else { "192.0.2.8" }.parse().unwrap();
         let other = Packet { from: (ip, 5_000).into(), ..first.clone() };
-        let port = site.pass(&other).from.port();
+        let port = site.forward(&other).from.port();
         assert_ne!(port, 5_000);
-        assert_eq!(site.pass(&site.answer(port)).to, other.from);
-        assert_eq!(site.pass(&site.answer(5_000)).to, first.from);
+        assert_eq!(site.forward(&site.reply(port)).to, other.from);
+        assert_eq!(site.forward(&site.reply(5_000)).to, first.from);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn flow_keeps_its_member_whatever_becomes_of_the_others() {
-    each(|site| {
-        let first = site.first();
-        site.pass(&first);
+fn flow_keeps_drained_or_removed_member() {
+    for_each_variant(|site| {
+        let first = site.first_packet();
+        site.forward(&first);
         let next = Packet { flags: if site.is_tcp() { ACK } else { 0 }, ..first.clone() };
         let new = Packet { from: (site.client.ip(), 6_000).into(), ..first.clone() };
         let other = (site.member.ip(), 9_090).into();
-        site.pass(&next);
-        // It is drained, and then removed.
-        site.seat(0, site.member, |member| member.takes = false);
-        site.seat(1, other, |_| {});
-        site.rule(&[0, 1]);
-        assert_eq!((site.pass(&next).to, site.pass(&new).to), (site.member, other));
-        site.seat(0, other, |member| member.id = 9);
-        site.rule(&[1]);
-        assert_eq!(site.pass(&next).to, site.member);
+        site.forward(&next);
+        // The member is drained, and then removed.
+        site.put_member(0, site.member, |member| member.takes = false);
+        site.put_member(1, other, |_| {});
+        site.fill_ring(&[0, 1]);
+        assert_eq!((site.forward(&next).to, site.forward(&new).to), (site.member, other));
+        site.put_member(0, other, |member| member.id = 9);
+        site.fill_ring(&[1]);
+        assert_eq!(site.forward(&next).to, site.member);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn datagrams_leave_a_member_that_is_down_and_connections_do_not() {
-    each(|site| {
-        let first = site.first();
-        site.pass(&first);
+fn only_udp_flows_leave_down_member() {
+    for_each_variant(|site| {
+        let first = site.first_packet();
+        site.forward(&first);
         let next = Packet { flags: if site.is_tcp() { ACK } else { 0 }, ..first };
-        site.pass(&next);
+        site.forward(&next);
         let other = (site.member.ip(), 9_090).into();
-        site.seat(0, site.member, |member| (member.takes, member.is_down) = (false, true));
-        site.seat(1, other, |_| {});
-        site.rule(&[0, 1]);
-        assert_eq!(site.pass(&next).to, if site.is_tcp() { site.member } else { other });
+        site.put_member(0, site.member, |member| {
+            member.takes = false;
+            member.is_down = true;
+        });
+        site.put_member(1, other, |_| {});
+        site.fill_ring(&[0, 1]);
+        assert_eq!(site.forward(&next).to, if site.is_tcp() { site.member } else { other });
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn only_a_syn_begins_a_connection_unless_another_machine_may_have_had_it() {
-    each(|site| {
+fn only_syn_starts_connection_unless_adopting() {
+    for_each_variant(|site| {
         if !site.is_tcp() {
             return;
         }
-        let first = site.first();
+        let first = site.first_packet();
         for flags in [ACK, SYN | ACK, SYN | FIN, SYN | RST, FIN, 0] {
-            assert_eq!(site.run(&Packet { flags, ..first.clone() }.frame()), Fate::Passed, "{flags}");
+            assert_eq!(site.run(&Packet { flags, ..first.clone() }.frame()), Outcome::Passed, "{flags}");
         }
-        site.serve(|service| service.adopts = true);
-        assert_eq!(site.run(&Packet { flags: RST, ..first.clone() }.frame()), Fate::Passed);
-        assert_eq!(site.pass(&Packet { flags: ACK, ..first }).to, site.member);
+        site.put_service(|service| service.adopts = true);
+        assert_eq!(site.run(&Packet { flags: RST, ..first.clone() }.frame()), Outcome::Passed);
+        assert_eq!(site.forward(&Packet { flags: ACK, ..first }).to, site.member);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn port_that_is_used_again_gets_a_new_member() {
-    each(|site| {
+fn reused_client_port_selects_new_member() {
+    for_each_variant(|site| {
         if !site.is_tcp() {
             return;
         }
-        let first = site.first();
+        let first = site.first_packet();
         for flags in [SYN, ACK, FIN | ACK] {
-            site.pass(&Packet { flags, ..first.clone() });
+            site.forward(&Packet { flags, ..first.clone() });
         }
-        site.pass(&Packet { flags: FIN | ACK, ..site.answer(5_000) });
+        site.forward(&Packet { flags: FIN | ACK, ..site.reply(5_000) });
         let other = (site.member.ip(), 9_090).into();
-        site.seat(0, other, |member| member.id = 9);
-        assert_eq!(site.pass(&first).to, other);
-        // If the ordinary path takes the next one, it gets all of it.
-        site.pass(&Packet { flags: RST, ..first.clone() });
-        site.seat(0, other, |member| member.takes = false);
-        assert_eq!(site.run(&first.frame()), Fate::Passed);
-        assert_eq!(site.run(&Packet { flags: ACK, ..first }.frame()), Fate::Passed);
+        site.put_member(0, other, |member| member.id = 9);
+        assert_eq!(site.forward(&first).to, other);
+        // If the next SYN goes to the user-space proxy, so do the later packets of that connection.
+        site.forward(&Packet { flags: RST, ..first.clone() });
+        site.put_member(0, other, |member| member.takes = false);
+        assert_eq!(site.run(&first.frame()), Outcome::Passed);
+        assert_eq!(site.run(&Packet { flags: ACK, ..first }.frame()), Outcome::Passed);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn members_with_the_services_address_get_packets_as_they_are() {
-    each(|site| {
-        site.serve(|service| service.is_direct = true);
-        let first = site.first();
-        let got = Packet { to_mac: MEMBER, from_mac: first.to_mac, hops: 63, ..first.clone() };
-        assert_eq!(site.pass(&first), got);
-        // What they have sent to the client was too large: the router tells the service's address, which is here.
-        let answer = Packet { from: site.service.at, to: site.client, ..first.clone() };
-        let refusal = answer.refused(site.client.ip(), &first);
-        assert_eq!(site.sent(&refusal)[..6], MEMBER);
+fn direct_server_return_keeps_addresses() {
+    for_each_variant(|site| {
+        site.put_service(|service| service.is_direct = true);
+        let first = site.first_packet();
+        let expected = Packet { to_mac: MEMBER_MAC, from_mac: first.to_mac, ttl: 63, ..first.clone() };
+        assert_eq!(site.forward(&first), expected);
+        // A router sends "packet too big" for a member's reply to the service address, so the program must
+        // forward it.
+        let reply = Packet { from: site.service.at, to: site.client, ..first.clone() };
+        let icmp_error = reply.too_big_error(site.client.ip(), &first);
+        assert_eq!(site.forward_frame(&icmp_error)[..6], MEMBER_MAC);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn errors_reach_whoever_has_sent_the_packet() {
-    each(|site| {
-        let first = site.first();
-        site.pass(&first);
+fn icmp_errors_are_translated_to_original_sender() {
+    for_each_variant(|site| {
+        let first = site.first_packet();
+        site.forward(&first);
         let router = if site.client.is_ipv6() { "2001:db8::1" } else { "198.51.100.1" }.parse().unwrap();
-        let near = |port| SocketAddr::new(site.service.at.ip(), port);
-        let answer = Packet { from: site.service.at, to: site.client, ..first.clone() };
-        let told = Packet::read_refusal(&site.sent(&answer.refused(router, &first)));
-        assert_eq!(told, (site.member.ip(), site.member, near(5_000)));
-        let request = Packet { from: near(5_000), to: site.member, ..first.clone() };
-        let told = Packet::read_refusal(&site.sent(&request.refused(router, &first)));
-        assert_eq!(told, (site.client.ip(), site.client, site.service.at));
-        let strange = Packet { from: site.service.at, to: near(7), ..first.clone() };
-        assert_eq!(site.run(&strange.refused(router, &first)), Fate::Passed);
+        let vip = |port| SocketAddr::new(site.service.at.ip(), port);
+        let reply = Packet { from: site.service.at, to: site.client, ..first.clone() };
+        let forwarded = Packet::read_icmp_error(&site.forward_frame(&reply.too_big_error(router, &first)));
+        assert_eq!(forwarded, (site.member.ip(), site.member, vip(5_000)));
+        let request = Packet { from: vip(5_000), to: site.member, ..first.clone() };
+        let forwarded = Packet::read_icmp_error(&site.forward_frame(&request.too_big_error(router, &first)));
+        assert_eq!(forwarded, (site.client.ip(), site.client, site.service.at));
+        let unrelated = Packet { from: site.service.at, to: vip(7), ..first.clone() };
+        assert_eq!(site.run(&unrelated.too_big_error(router, &first)), Outcome::Passed);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn fragments_go_where_the_first_one_goes() {
-    each(|site| {
-        let first = Packet { data: (0..=255).cycle().take(1_000).collect(), ..site.first() };
+fn fragments_follow_first_fragment() {
+    for_each_variant(|site| {
+        let first = Packet { data: (0..=255).cycle().take(1_000).collect(), ..site.first_packet() };
         let parts = first.fragments(512);
-        assert_eq!(site.run(&parts[1]), Fate::Passed);
-        let sent = parts.each_ref().map(|part| site.sent(part));
-        assert_eq!(Packet::join(&sent), translated(site, &first, 5_000));
+        assert_eq!(site.run(&parts[1]), Outcome::Passed);
+        let sent = parts.each_ref().map(|part| site.forward_frame(part));
+        assert_eq!(Packet::reassemble(&sent), translated(site, &first, 5_000));
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn frames_that_are_not_ours_or_have_no_hops_left_go_nowhere() {
-    each(|site| {
-        let first = site.first();
-        let strange = Packet { to_mac: [2, 0, 0, 0, 0, 99], ..first.clone() };
-        assert_eq!(site.run(&strange.frame()), Fate::Passed);
-        site.pass(&first);
-        assert_eq!(site.run(&strange.frame()), Fate::Passed);
-        assert_eq!(site.run(&Packet { hops: 1, ..first.clone() }.frame()), Fate::Dropped);
-        // The client's router has another card: answers follow.
+fn foreign_mac_and_expired_ttl_are_not_forwarded() {
+    for_each_variant(|site| {
+        let first = site.first_packet();
+        let unrelated = Packet { to_mac: [2, 0, 0, 0, 0, 99], ..first.clone() };
+        assert_eq!(site.run(&unrelated.frame()), Outcome::Passed);
+        site.forward(&first);
+        assert_eq!(site.run(&unrelated.frame()), Outcome::Passed);
+        assert_eq!(site.run(&Packet { ttl: 1, ..first.clone() }.frame()), Outcome::Dropped);
+        // Replies follow a change of the router's MAC address.
         let moved = Packet { from_mac: [2, 0, 0, 0, 0, 98], ..first };
-        site.pass(&moved);
-        assert_eq!(site.pass(&site.answer(5_000)).to_mac, moved.from_mac);
+        site.forward(&moved);
+        assert_eq!(site.forward(&site.reply(5_000)).to_mac, moved.from_mac);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn frames_that_end_too_soon_are_left_to_the_kernel() {
-    each(|site| {
-        let frame = site.first().frame();
+fn truncated_frames_are_passed_to_stack() {
+    for_each_variant(|site| {
+        let frame = site.first_packet().frame();
         for bytes in 14..frame.len() {
-            // For TC, the kernel itself refuses the shortest.
-            if let Ok(fate) = site.try_run(&frame[..bytes]) {
-                assert_eq!(fate, Fate::Passed, "{bytes} bytes");
+            // In TC mode the kernel rejects the shortest frames itself.
+            if let Ok(outcome) = site.try_run(&frame[..bytes]) {
+                assert_eq!(outcome, Outcome::Passed, "{bytes} bytes");
             }
         }
-        let mut frame = site.first().frame();
-        for at in 12..frame.len() {
-            let byte = mem::replace(&mut frame[at], 0xff);
-            // Whatever it makes of it, it is not a crash of the kernel's.
+        let mut frame = site.first_packet().frame();
+        for offset in 12..frame.len() {
+            let byte = mem::replace(&mut frame[offset], 0xff);
+            // Any verdict is acceptable, as long as the kernel does not crash.
             drop(site.try_run(&frame));
-            frame[at] = byte;
+            frame[offset] = byte;
         }
     });
 }
@@ -228,20 +232,20 @@ fn frames_that_end_too_soon_are_left_to_the_kernel() {
 #[test]
 #[ignore = "needs root"]
 fn kernel_and_workers_choose_the_same_members() {
-    each(|site| {
-        let seats = (1..=10).map(|id| Seat::new(Arc::new(fiberlb_balance::Member::new(id, ()))));
+    for_each_variant(|site| {
+        let members = (1..=10).map(|id| MemberSlot::new(Arc::new(fiberlb_balance::Member::new(id, ()))));
         let rules = Rules { algorithm: Algorithm::SourceIpPort, ..Rules::default() };
-        let pool = Pool::new(rules, seats);
+        let pool = Pool::new(rules, members);
         for slot in 0..10 {
             let port = u16::try_from(slot + 1).unwrap();
-            site.seat(slot, (site.member.ip(), port).into(), |_| {});
+            site.put_member(slot, (site.member.ip(), port).into(), |_| {});
         }
-        site.tables.put_ring(site.slot, pool.places(false).into_vec(), u16::MAX).unwrap();
-        let mut turn = pool.turn(1);
+        site.tables.put_ring(site.slot, pool.maglev_table(false).into_vec(), u16::MAX).unwrap();
+        let mut selection = pool.selection_state(1);
         for port in 10_000..10_200 {
-            let first = Packet { from: (site.client.ip(), port).into(), ..site.first() };
-            let chosen = pool.choose(&mut turn, first.from, &[]).unwrap().id;
-            assert_eq!(u128::from(site.pass(&first).to.port()), chosen);
+            let first = Packet { from: (site.client.ip(), port).into(), ..site.first_packet() };
+            let expected_id = pool.choose(&mut selection, first.from, &[]).unwrap().id;
+            assert_eq!(u128::from(site.forward(&first).to.port()), expected_id);
         }
     });
 }
