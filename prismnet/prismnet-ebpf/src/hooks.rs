@@ -1,8 +1,8 @@
-//! Has the program run where packets arrive, for longer than the process lives.
+//! Attaches the program to interfaces so that it outlives the process.
 //!
-//! Since Linux 6.6, what keeps it at an interface is a link, and a file in the kernel's file system for BPF keeps the link. Older kernels have filters,
-//! which stay by themselves; there, a folder in the same place says that there is one. The next process finds both, and puts its own program into
-//! them, between two packets.
+//! Since Linux 6.6, an attachment is a TCX link pinned in bpffs. Older kernels use tc filters, which persist
+//! without a pin; a marker directory at the pin's path records each one. The next process finds either kind
+//! and replaces its program atomically.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,36 +25,37 @@ use nix::net::if_::if_indextoname;
 
 use crate::Error;
 
-/// Those of our filters. Nobody else has them, as the kernel gives out higher ones.
+/// The priority of our tc filters. The kernel assigns higher values, so other filters do not collide with it.
 const PRIORITY: u16 = 0x504e;
 const HANDLE: TcHandle = TcHandle::new(0, 1);
-/// How long a link without a file is waited for. It goes after milliseconds, unless another process holds it.
-const FREED_WITHIN: Duration = Duration::from_secs(2);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// How long to wait for the kernel to free an unpinned link. This takes milliseconds, unless another process
+/// holds the link.
+const LINK_RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What the program does at an interface.
+/// The program's role at an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Hook {
-    /// It takes what a guest sends: at the machine's end of its interface.
+    /// Handles a guest's packets, at the host side of its interface.
     Guest,
-    /// It takes what other machines send: at the device for VXLAN.
+    /// Handles packets from other nodes, at the VXLAN device.
     Overlay,
-    /// It takes what the network's services answer: at the machine's end of their link.
+    /// Handles replies from the guest services, at the host side of their link.
     Services,
-    /// It takes what comes from outside for floating IPs: at an interface of an external network.
+    /// Handles inbound traffic for floating IPs, at an external network's interface.
     Outside,
-    /// It translates between a load balancer's address and its alias: at the node's own end of that port.
+    /// Translates between a load balancer's address and its alias, at the node's own end of that port.
     Vip,
 }
 
-/// What the program is made of. Each part's name begins those of its files; with a dot in it, the kernel would refuse them.
-const PARTS: [&str; 7] = ["guest", "overlay", "services", "outside", ASKING, "to_vip", FROM_VIP];
-/// These two see what an interface sends, and not what it takes.
+/// The program's entry points. The names are used in pin file names, where bpffs does not allow dots.
+const ENTRY_POINTS: [&str; 7] = ["guest", "overlay", "services", "outside", ASKING, "to_vip", FROM_VIP];
+/// These two entry points attach at egress; all others attach at ingress.
 const ASKING: &str = "asking";
 const FROM_VIP: &str = "from_vip";
 
 impl Hook {
-    fn parts(self) -> &'static [&'static str] {
+    fn entry_points(self) -> &'static [&'static str] {
         match self {
             Self::Guest => &["guest"],
             Self::Overlay => &["overlay"],
@@ -65,186 +66,194 @@ impl Hook {
     }
 }
 
-/// Where the program runs.
+/// Tracks the program's attachments.
 #[derive(Debug)]
 pub(crate) struct Hooks {
-    folder: PathBuf,
-    /// Where it is this one, and not that of an earlier process.
-    ours: Places,
-    /// Where some program of ours runs. `None`: the folder says so.
-    there: Option<Places>,
+    dir: PathBuf,
+    /// Attachments that run this process's program, as opposed to an earlier process's.
+    up_to_date: Attachments,
+    /// All attachments, from any process. `None` if they must be read from the pin directory.
+    attached: Option<Attachments>,
 }
 
-/// Interfaces, and the parts of the program that run there.
-type Places = BTreeSet<(u32, &'static str)>;
+/// Pairs of interface index and entry point name.
+type Attachments = BTreeSet<(u32, &'static str)>;
 
 impl Hooks {
-    /// Loads the program, and goes on with what earlier processes have left in the folder.
-    pub(crate) fn new(program: &mut Ebpf, folder: PathBuf) -> Result<Self, Error> {
+    /// Loads the entry points and adopts the attachments that earlier processes pinned in `dir`.
+    pub(crate) fn new(program: &mut Ebpf, dir: PathBuf) -> Result<Self, Error> {
         load(program)?;
-        fs::create_dir_all(&folder)?;
-        Ok(Self { folder, ours: Places::new(), there: None })
+        fs::create_dir_all(&dir)?;
+        Ok(Self { dir, up_to_date: Attachments::new(), attached: None })
     }
 
-    /// Has the program run at these interfaces and no others. Returns where it cannot, and why; the others do not suffer.
+    /// Attaches the program to exactly these interfaces. Returns the errors by interface; one failure does
+    /// not affect the other interfaces.
     pub(crate) fn set(
         &mut self,
         program: &mut Ebpf,
         hooks: &BTreeMap<u32, Hook>,
     ) -> Result<BTreeMap<u32, Error>, Error> {
-        let wanted = hooks
-            .iter()
-            .flat_map(|(interface, hook)| hook.parts().iter().map(move |part| (*interface, *part)));
-        let wanted: Places = wanted.collect();
-        let there = match self.there.take() {
-            Some(there) => there,
-            None => self.read()?,
+        let desired = hooks.iter().flat_map(|(interface, hook)| {
+            hook.entry_points().iter().map(move |entry_point| (*interface, *entry_point))
+        });
+        let desired: Attachments = desired.collect();
+        let attached = match self.attached.take() {
+            Some(attached) => attached,
+            None => self.read_pins()?,
         };
-        self.ours.retain(|place| wanted.contains(place) && there.contains(place));
+        self.up_to_date.retain(|place| desired.contains(place) && attached.contains(place));
         let mut failures = BTreeMap::new();
-        for (interface, name) in &wanted - &self.ours {
-            match attach(part(program, name)?, &self.pin(interface, name), interface, side(name)) {
-                Ok(()) => self.ours.extend([(interface, name)]),
+        for (interface, name) in &desired - &self.up_to_date {
+            match attach(
+                entry_point_mut(program, name)?,
+                &self.pin_path(interface, name),
+                interface,
+                attach_type(name),
+            ) {
+                Ok(()) => self.up_to_date.extend([(interface, name)]),
                 Err(error) => failures.extend([(interface, error)]),
             }
         }
-        for (interface, name) in &there - &wanted {
-            detach(&self.pin(interface, name), interface, side(name))?;
+        for (interface, name) in &attached - &desired {
+            detach(&self.pin_path(interface, name), interface, attach_type(name))?;
         }
-        self.there = failures.is_empty().then_some(wanted);
+        self.attached = failures.is_empty().then_some(desired);
         Ok(failures)
     }
 
-    /// Has the next call ask the folder where the program runs, as somebody may have removed a file.
-    pub(crate) fn look(&mut self) {
-        self.there = None;
+    /// Makes the next [`Self::set`] reread the pin directory, in case a pin was removed externally.
+    pub(crate) fn invalidate_pins(&mut self) {
+        self.attached = None;
     }
 
-    /// Has the next call look at each interface, as somebody may have taken the program away from it.
-    pub(crate) fn doubt(&mut self) {
-        self.look();
-        self.ours.clear();
+    /// Makes the next [`Self::set`] reattach to every interface, in case the program was detached externally.
+    pub(crate) fn invalidate_all(&mut self) {
+        self.invalidate_pins();
+        self.up_to_date.clear();
     }
 
-    /// Where some program of ours runs, as the folder says.
-    fn read(&self) -> Result<Places, Error> {
-        let mut there = Places::new();
-        for entry in fs::read_dir(&self.folder)? {
+    /// Lists the attachments recorded in the pin directory.
+    fn read_pins(&self) -> Result<Attachments, Error> {
+        let mut attached = Attachments::new();
+        for entry in fs::read_dir(&self.dir)? {
             let name = entry?.file_name();
             let Some((name, interface)) = name.to_str().and_then(|name| name.split_once('-')) else {
                 continue;
             };
-            let part = PARTS.into_iter().find(|part| *part == name);
-            there.extend(interface.parse::<u32>().ok().zip(part));
+            let entry_point = ENTRY_POINTS.into_iter().find(|entry_point| *entry_point == name);
+            attached.extend(interface.parse::<u32>().ok().zip(entry_point));
         }
-        Ok(there)
+        Ok(attached)
     }
 
-    /// What keeps a part of the program at an interface.
-    fn pin(&self, interface: u32, part: &str) -> PathBuf {
-        self.folder.join(format!("{part}-{interface}"))
+    fn pin_path(&self, interface: u32, entry_point: &str) -> PathBuf {
+        self.dir.join(format!("{entry_point}-{interface}"))
     }
 }
 
-/// Has the kernel check all parts of the program.
+/// Loads all entry points into the kernel, which verifies them.
 pub(crate) fn load(program: &mut Ebpf) -> Result<(), Error> {
-    let load = |name| part(program, name)?.load().map_err(|error| Error::Program(Box::new(error)));
-    PARTS.into_iter().try_for_each(load)
+    let load = |name| entry_point_mut(program, name)?.load().map_err(|error| Error::Program(Box::new(error)));
+    ENTRY_POINTS.into_iter().try_for_each(load)
 }
 
-fn part<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedClassifier, Error> {
-    let part = program.program_mut(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
-    part.try_into().map_err(|error| Error::Program(Box::new(error)))
+fn entry_point_mut<'a>(program: &'a mut Ebpf, name: &'static str) -> Result<&'a mut SchedClassifier, Error> {
+    let entry_point = program.program_mut(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
+    entry_point.try_into().map_err(|error| Error::Program(Box::new(error)))
 }
 
-fn side(part: &str) -> TcAttachType {
-    if matches!(part, ASKING | FROM_VIP) { TcAttachType::Egress } else { TcAttachType::Ingress }
+fn attach_type(entry_point: &str) -> TcAttachType {
+    if matches!(entry_point, ASKING | FROM_VIP) { TcAttachType::Egress } else { TcAttachType::Ingress }
 }
 
-/// Has the program run at an interface, in place of the one that is there.
+/// Attaches the program to an interface, replacing any earlier version.
 fn attach(
     program: &mut SchedClassifier,
     pin: &Path,
     interface: u32,
-    side: TcAttachType,
+    direction: TcAttachType,
 ) -> Result<(), Error> {
-    let refused = |source| Error::Attach { interface, source: Box::new(source) };
-    let device = device(interface).map_err(|error| refused(error.into()))?;
+    let attach_error = |source| Error::Attach { interface, source: Box::new(source) };
+    let device = interface_name(interface).map_err(|error| attach_error(error.into()))?;
     let has_links = KernelVersion::current().is_ok_and(|version| version >= KernelVersion::new(6, 6, 0));
     if !has_links {
-        filter(program, &device, side).map_err(refused)?;
+        attach_filter(program, &device, direction).map_err(attach_error)?;
         return Ok(fs::create_dir_all(pin)?);
     }
-    let kept = PinnedLink::from_pin(pin)
+    let pinned_link = PinnedLink::from_pin(pin)
         .ok()
         .and_then(|link| SchedClassifierLink::try_from(FdLink::from(link)).ok());
-    if let Some(Ok(id)) = kept.map(|link| program.attach_to_link(link)) {
-        // The file keeps it.
-        drop(program.take_link(id).map_err(refused)?);
+    if let Some(Ok(id)) = pinned_link.map(|link| program.attach_to_link(link)) {
+        // The pin keeps the link alive.
+        drop(program.take_link(id).map_err(attach_error)?);
         return Ok(());
     }
-    // There may be one that cannot be used any more, such as that of an interface that is gone.
-    clear(fs::remove_file(pin))?;
-    let id = link(program, &device, side).map_err(refused)?;
-    let link: FdLink = program.take_link(id).map_err(refused)?.try_into()?;
+    // Remove any stale pin, such as that of a deleted interface.
+    ignore_not_found(fs::remove_file(pin))?;
+    let id = create_link(program, &device, direction).map_err(attach_error)?;
+    let link: FdLink = program.take_link(id).map_err(attach_error)?.try_into()?;
     drop(link.pin(pin)?);
     Ok(())
 }
 
-/// Makes a link. The kernel frees one some time after its file is removed, and until then refuses a second one for the same program.
-fn link(
+/// Creates a TCX link, with retries. The kernel frees an unpinned link asynchronously, and until then rejects
+/// a second link for the same program.
+fn create_link(
     program: &mut SchedClassifier,
     device: &str,
-    side: TcAttachType,
+    direction: TcAttachType,
 ) -> Result<SchedClassifierLinkId, ProgramError> {
-    let began = Instant::now();
+    let start = Instant::now();
     loop {
-        match program.attach_with_options(device, side, TcAttachOptions::TcxOrder(LinkOrder::default())) {
+        match program.attach_with_options(device, direction, TcAttachOptions::TcxOrder(LinkOrder::default()))
+        {
             Err(ProgramError::SyscallError(error))
                 if error.io_error.kind() == io::ErrorKind::AlreadyExists
-                    && began.elapsed() < FREED_WITHIN =>
+                    && start.elapsed() < LINK_RELEASE_TIMEOUT =>
             {
-                thread::sleep(LOOK_EVERY);
+                thread::sleep(RETRY_INTERVAL);
             }
             outcome => return outcome,
         }
     }
 }
 
-/// Has the program run at an interface by a filter, in place of the one that is there.
-fn filter(program: &mut SchedClassifier, device: &str, side: TcAttachType) -> Result<(), ProgramError> {
-    let there = SchedClassifierLink::attached(device, side, PRIORITY, HANDLE, None)?;
-    let id = program.attach_to_link(there).or_else(|_nothing_there| {
-        // Filters need it. Another program may have been first.
+/// Attaches the program as a tc filter, replacing any earlier version.
+fn attach_filter(
+    program: &mut SchedClassifier,
+    device: &str,
+    direction: TcAttachType,
+) -> Result<(), ProgramError> {
+    let existing = SchedClassifierLink::attached(device, direction, PRIORITY, HANDLE, None)?;
+    let id = program.attach_to_link(existing).or_else(|_not_attached| {
+        // Filters need a clsact qdisc. Ignore errors: another program may have added it.
         drop(tc::qdisc_add_clsact(device));
         let options = NlOptions { priority: PRIORITY, handle: HANDLE, classid: None };
-        program.attach_with_options(device, side, TcAttachOptions::Netlink(options))
+        program.attach_with_options(device, direction, TcAttachOptions::Netlink(options))
     })?;
-    // It stays when the process ends.
+    // Leak the handle so that the filter outlives the process.
     mem::forget(program.take_link(id)?);
     Ok(())
 }
 
-/// Takes the program away from an interface.
-fn detach(pin: &Path, interface: u32, side: TcAttachType) -> Result<(), Error> {
+fn detach(pin: &Path, interface: u32, direction: TcAttachType) -> Result<(), Error> {
     if !pin.is_dir() {
-        return Ok(clear(fs::remove_file(pin))?);
+        return Ok(ignore_not_found(fs::remove_file(pin))?);
     }
-    if let Ok(device) = device(interface) {
-        drop(SchedClassifierLink::attached(&device, side, PRIORITY, HANDLE, None));
+    if let Ok(device) = interface_name(interface) {
+        drop(SchedClassifierLink::attached(&device, direction, PRIORITY, HANDLE, None));
     }
-    Ok(clear(fs::remove_dir(pin))?)
+    Ok(ignore_not_found(fs::remove_dir(pin))?)
 }
 
-/// What people call an interface.
-fn device(interface: u32) -> io::Result<String> {
+fn interface_name(interface: u32) -> io::Result<String> {
     Ok(if_indextoname(interface)?.to_string_lossy().into_owned())
 }
 
-/// What is gone need not be removed.
-fn clear(removed: io::Result<()>) -> io::Result<()> {
-    match removed {
+fn ignore_not_found(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
+        result => result,
     }
 }

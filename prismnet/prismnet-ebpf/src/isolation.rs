@@ -1,4 +1,5 @@
-//! The maps of `bpf/access.h` and `bpf/budgets.h`: closed destinations, the limits of ports and the usage of projects.
+//! The maps of `bpf/access.h` and `bpf/budgets.h`: closed destinations, the limits of ports and the usage of
+//! projects.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,15 +16,15 @@ use prismnet_fabric::{reserved::NAT_NETWORK, rows::SetNumber};
 
 use crate::{
     Error,
-    layout::{Prefix, joined, octets, prefix},
-    table::Store,
-    tables::{failed, take},
+    layout::{Prefix, concat_padded, octets, prefix},
+    table::RawMap,
+    tables::{table_error, take_map},
 };
 
 /// `OF_NETWORK` in `bpf/flows.h`.
 const OF_NETWORK: u32 = 1 << 31;
 
-/// The rules that keep projects away from the node and from each other's share of it.
+/// The policy that protects the node from projects and limits each project's share of its resources.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Isolation {
@@ -103,10 +104,10 @@ pub(crate) struct IsolationMaps {
 impl IsolationMaps {
     pub(crate) fn new(program: &mut Ebpf) -> Result<Self, Error> {
         Ok(Self {
-            closed: take(program, "closed")?,
-            policies: take(program, "policies")?,
-            accounts: take(program, "accounts")?,
-            meters: take(program, "meters")?,
+            closed: take_map(program, "closed")?,
+            policies: take_map(program, "policies")?,
+            accounts: take_map(program, "accounts")?,
+            meters: take_map(program, "meters")?,
             written: None,
         })
     }
@@ -123,18 +124,18 @@ impl IsolationMaps {
         }
         let written = self.written.take();
         let closed = sync(&mut self.closed, written.as_ref().map(closed_rows), &closed_rows(desired));
-        let closed = closed.map_err(|error| failed("closed", error))?;
+        let closed = closed.map_err(|error| table_error("closed", error))?;
 
         let accounts = desired.ports.values().map(|port| port.account).filter(|account| *account != 0);
         // Flows outlive their ports for a moment, and are then subtracted from the account.
         sync_counters(&mut self.accounts, accounts.collect(), |account| account[..2] == [0, 0])
-            .map_err(|error| failed("accounts", error))?;
+            .map_err(|error| table_error("accounts", error))?;
         let metered = desired.ports.iter().filter(|(_, port)| port.bandwidth_mbps > 0);
         sync_counters(&mut self.meters, metered.map(|(interface, _)| *interface).collect(), |_| true)
-            .map_err(|error| failed("meters", error))?;
+            .map_err(|error| table_error("meters", error))?;
 
         let policies = sync(&mut self.policies, written.as_ref().map(policy_rows), &policy_rows(desired));
-        let policies = policies.map_err(|error| failed("policies", error))?;
+        let policies = policies.map_err(|error| table_error("policies", error))?;
         self.written = Some(desired.clone());
         Ok(closed || policies)
     }
@@ -142,7 +143,7 @@ impl IsolationMaps {
     pub(crate) fn accounts(&self) -> Result<BTreeMap<u32, Account>, Error> {
         let mut accounts = BTreeMap::new();
         for row in self.accounts.iter() {
-            let (number, counters) = row.map_err(|error| failed("accounts", error))?;
+            let (number, counters) = row.map_err(|error| table_error("accounts", error))?;
             let [
                 flows,
                 host_flows,
@@ -176,7 +177,7 @@ fn closed_rows(isolation: &Isolation) -> BTreeMap<Prefix<24>, [u8; 1]> {
         for network in networks {
             let (bits, address) = prefix(*network);
             let family = u32::from(network.addr().is_ipv6());
-            let key = joined(&[&scope.to_ne_bytes(), &family.to_ne_bytes(), &address]);
+            let key = concat_padded(&[&scope.to_ne_bytes(), &family.to_ne_bytes(), &address]);
             rows.insert((64 + bits, key), [1]);
         }
     }
@@ -186,7 +187,7 @@ fn closed_rows(isolation: &Isolation) -> BTreeMap<Prefix<24>, [u8; 1]> {
 fn policy_rows(isolation: &Isolation) -> BTreeMap<[u8; 4], [u8; 36]> {
     let mut rows = BTreeMap::new();
     for (interface, port) in &isolation.ports {
-        let words = [
+        let fields = [
             port.account,
             port.kind as u32,
             port.flows_max,
@@ -195,19 +196,21 @@ fn policy_rows(isolation: &Isolation) -> BTreeMap<[u8; 4], [u8; 36]> {
             port.service_packets_per_s,
             port.bandwidth_mbps,
         ];
-        let value = joined(&[&port.exceptions.to_ne_bytes(), words.map(u32::to_ne_bytes).as_flattened()]);
+        let value =
+            concat_padded(&[&port.exceptions.to_ne_bytes(), fields.map(u32::to_ne_bytes).as_flattened()]);
         rows.insert(interface.to_ne_bytes(), value);
     }
     rows
 }
 
-/// Adds rows before it removes any, so that a destination is never open in between. Returns whether a row has changed.
-fn sync<S: Store>(
+/// Adds rows before it removes any, so that a destination is never open in between. Returns whether a row has
+/// changed.
+fn sync<S: RawMap>(
     map: &mut S,
     known: Option<BTreeMap<S::Key, S::Value>>,
     desired: &BTreeMap<S::Key, S::Value>,
 ) -> Result<bool, MapError> {
-    let actual = known.map_or_else(|| map.all(), Ok)?;
+    let actual = known.map_or_else(|| map.entries(), Ok)?;
     for (key, value) in desired {
         if actual.get(key) != Some(value) {
             map.put(key, value)?;
@@ -219,7 +222,8 @@ fn sync<S: Store>(
     Ok(actual != *desired)
 }
 
-/// Creates missing counters at zero and removes idle ones that are not desired. Other counters keep their values.
+/// Creates missing counters at zero and removes idle ones that are not desired. Other counters keep their
+/// values.
 fn sync_counters<const N: usize>(
     map: &mut HashMap<MapData, u32, [u64; N]>,
     mut desired: BTreeSet<u32>,
@@ -239,7 +243,7 @@ pub struct FlowTable(HashMap<MapData, [u8; 44], [u8; 176]>);
 
 impl FlowTable {
     pub(crate) fn open(dir: &Path) -> Result<Self, Error> {
-        Store::open(&dir.join("flows")).map(Self).map_err(|error| failed("flows", error))
+        RawMap::open(&dir.join("flows")).map(Self).map_err(|error| table_error("flows", error))
     }
 
     /// Whether the port at `interface` has this flow.
@@ -250,7 +254,7 @@ impl FlowTable {
         local: SocketAddr,
         remote: SocketAddr,
     ) -> Result<bool, Error> {
-        let key = joined(&[
+        let key = concat_padded(&[
             &octets(local.ip()),
             &octets(remote.ip()),
             &interface.to_ne_bytes(),
@@ -261,7 +265,7 @@ impl FlowTable {
         match self.0.get(&key, 0) {
             Ok(_) => Ok(true),
             Err(MapError::KeyNotFound) => Ok(false),
-            Err(error) => Err(failed("flows", error)),
+            Err(error) => Err(table_error("flows", error)),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The program with its tables, as PrismNET uses it.
+//! The public interface to the loaded program and its tables.
 
 use std::{
     collections::BTreeMap,
@@ -20,11 +20,11 @@ use crate::{
     hooks::Hooks,
     isolation::{Account, FlowTable, Isolation, IsolationMaps},
     layout::{FLOW_FORMAT, FORMAT},
-    tables::{NAMES, OWN_NAMES, Tables, take},
-    test_run::{Steps, Way},
+    tables::{ROW_MAPS, STATE_MAPS, Tables, take_map},
+    test_run::{Origin, Steps},
 };
 
-/// Carries packets in the kernel. When this is dropped, the program goes on.
+/// A handle to the kernel data path. The program keeps running when the handle is dropped.
 #[derive(Debug)]
 pub struct Kernel {
     program: Ebpf,
@@ -32,48 +32,54 @@ pub struct Kernel {
     isolation: IsolationMaps,
     hooks: Hooks,
     steps: Steps,
-    /// Where its files are.
-    folder: PathBuf,
+    /// The pin directory.
+    dir: PathBuf,
 }
 
 impl Kernel {
-    /// Loads the program, which goes on with what earlier processes have left in the folder. That is in a file system of type `bpf`, and has no dots
-    /// in its name. Until [`Self::attach`] is called, an earlier program goes on.
+    /// Loads the program, reusing the maps that earlier processes pinned in `dir`. The directory must be on
+    /// bpffs and have no dots in its name. An earlier program keeps handling packets until [`Self::attach`]
+    /// is called.
     ///
-    /// It takes some tenths of a second, in which the thread waits.
+    /// Blocks the thread for a few hundred milliseconds.
     ///
     /// # Errors
-    /// There is no such folder, or the kernel does not take the program.
-    pub fn open(folder: &Path) -> Result<Self, Error> {
-        let parent = folder.ancestors().find(|parent| parent.exists()).unwrap_or(folder);
+    /// The directory is not on bpffs, or the kernel rejects the program.
+    pub fn open(dir: &Path) -> Result<Self, Error> {
+        let parent = dir.ancestors().find(|parent| parent.exists()).unwrap_or(dir);
         if statfs(parent).map_err(io::Error::from)?.filesystem_type() != BPF_FS_MAGIC {
-            return Err(Error::NoPins(folder.to_owned()));
+            return Err(Error::NoPins(dir.to_owned()));
         }
-        let (rows, flows) = (folder.join(rows_folder()), folder.join(flows_folder()));
+        let rows = dir.join(rows_dir());
+        let flows = dir.join(flows_dir());
         fs::create_dir_all(&rows)?;
         fs::create_dir_all(&flows)?;
         let mut loader = EbpfLoader::new();
-        let pins = NAMES.map(|name| (name, &rows)).into_iter().chain(OWN_NAMES.map(|name| (name, &flows)));
-        for (name, folder) in pins {
-            loader.map_pin_path(name, folder.join(name));
+        let row_pins = ROW_MAPS.map(|name| (name, &rows));
+        let flow_pins = STATE_MAPS.map(|name| (name, &flows));
+        let pins = row_pins.into_iter().chain(flow_pins);
+        for (name, dir) in pins {
+            loader.map_pin_path(name, dir.join(name));
         }
         let mut program = load(&mut loader)?;
-        let tables = Tables::of(&mut program)?;
+        let tables = Tables::from_program(&mut program)?;
         let isolation = IsolationMaps::new(&mut program)?;
-        let steps = take(&mut program, "steps")?;
-        let hooks = Hooks::new(&mut program, folder.join(HOOKS))?;
-        Ok(Self { program, tables, isolation, hooks, steps: Steps(steps), folder: folder.to_owned() })
+        let steps = take_map(&mut program, "steps")?;
+        let hooks = Hooks::new(&mut program, dir.join(HOOKS_DIR))?;
+        Ok(Self { program, tables, isolation, hooks, steps: Steps(steps), dir: dir.to_owned() })
     }
 
-    /// Makes the tables what all parts say. A part that is the same `Arc` as before costs nothing. Returns how many rows have changed.
+    /// Updates the tables to hold the rows of `parts`, and returns the number of changed rows. A part that is
+    /// the same `Arc` as before is skipped.
     ///
     /// # Errors
-    /// A table cannot be written; it may be full. The next call compares all that there is.
+    /// A table cannot be written; it may be full. The next call then does a full resync.
     pub fn apply(&mut self, parts: &BTreeMap<Part, Arc<Rows>>) -> Result<usize, Error> {
         self.tables.apply(parts)
     }
 
-    /// Writes the closed destinations and the ports' limits. Call it before [`Self::apply`], so that no port is without them.
+    /// Writes the closed destinations and the ports' limits. Call it before [`Self::apply`], so that no port
+    /// is without them.
     pub fn isolate(&mut self, isolation: &Isolation) -> Result<(), Error> {
         let changed = self.isolation.apply(isolation);
         if !matches!(changed, Ok(false)) {
@@ -89,50 +95,56 @@ impl Kernel {
 
     /// Opens the flow table for another thread.
     pub fn flow_table(&self) -> Result<FlowTable, Error> {
-        FlowTable::open(&self.folder.join(flows_folder()))
+        FlowTable::open(&self.dir.join(flows_dir()))
     }
 
-    /// Puts right what somebody else has changed in the tables; returns how many rows that were. It reads all of them. The next call of
-    /// [`Self::attach`] then looks at each interface as well.
+    /// Reads all tables, reverts external changes, and returns the number of repaired rows. The next
+    /// [`Self::attach`] then reattaches to every interface.
     ///
     /// # Errors
     /// A table cannot be read or written.
     pub fn repair(&mut self) -> Result<usize, Error> {
-        self.hooks.doubt();
+        self.hooks.invalidate_all();
         self.tables.repair()
     }
 
-    /// Lets another thread find out whether [`Self::repair`] has anything to do, while this one goes on. `None`: nobody knows what the tables are to
-    /// say, and the next call of [`Self::apply`] compares all. The next call of [`Self::attach`] looks at each interface.
+    /// Returns an inspector with which another thread can check whether [`Self::repair`] is needed. The next
+    /// [`Self::attach`] reattaches to every interface.
+    ///
+    /// Returns `None` if the expected rows are unknown, in which case the next [`Self::apply`] does a full
+    /// resync.
     ///
     /// # Errors
-    /// A table is not where it should be.
-    pub fn look(&mut self) -> Result<Option<Inspector>, Error> {
-        self.hooks.doubt();
+    /// A pinned table cannot be opened.
+    pub fn begin_inspection(&mut self) -> Result<Option<Inspector>, Error> {
+        self.hooks.invalidate_all();
         self.isolation.invalidate();
-        self.tables.look(&self.folder.join(rows_folder()))
+        self.tables.inspector(&self.dir.join(rows_dir()))
     }
 
-    /// Whether nothing was applied since a look began. Else what it has found may be that.
-    pub fn is_as_in(&self, look: &Inspector) -> bool {
-        self.tables.are_as_in(look)
+    /// Returns whether the desired rows are unchanged since the inspection began. If they changed, the drift
+    /// that it found may be spurious.
+    pub fn is_unchanged_since(&self, inspector: &Inspector) -> bool {
+        self.tables.is_unchanged_since(inspector)
     }
 
-    /// Has the next call of [`Self::attach`] find out where the program was taken away. Otherwise, that goes by what was done before, and takes as long
-    /// as there is to do.
-    pub fn look_around(&mut self) {
-        self.hooks.look();
+    /// Makes the next [`Self::attach`] reread the pin directory to detect removed attachments. By default it
+    /// trusts its cache, so that its cost depends only on the changes.
+    pub fn invalidate_pins(&mut self) {
+        self.hooks.invalidate_pins();
     }
 
-    /// Has the program run at these interfaces, and at no others. It takes the place of an earlier one between two packets, and comes back where
-    /// somebody has deleted what keeps it. Returns where it cannot run, such as at an interface that is gone, and why; it does at the others.
+    /// Attaches the program to exactly these interfaces. Replaces an earlier program atomically, and restores
+    /// attachments whose pins were deleted.
+    ///
+    /// Returns the errors by interface, such as for a deleted one. The other interfaces are still attached.
     ///
     /// # Errors
-    /// Its files cannot be read or changed.
+    /// The pin directory cannot be read or modified.
     pub fn attach(&mut self, hooks: &BTreeMap<u32, Hook>) -> Result<BTreeMap<u32, Error>, Error> {
         let failures = self.hooks.set(&mut self.program, hooks)?;
         if failures.is_empty() {
-            self.forget_others()?;
+            self.remove_obsolete_tables()?;
         }
         Ok(failures)
     }
@@ -145,15 +157,16 @@ impl Kernel {
         self.tables.dropped()
     }
 
-    /// What the program writes down about flows. Another thread may read it, and one process at a time. `None`: somebody has it already.
+    /// Takes the flow log reader, or returns `None` if it was already taken. It may move to another thread,
+    /// but only one process may read at a time.
     ///
     /// # Errors
-    /// The kernel does not show it.
+    /// The ring buffer cannot be opened.
     pub fn records(&mut self) -> Result<Option<Records>, Error> {
-        Records::of(&mut self.program)
+        Records::from_program(&mut self.program)
     }
 
-    /// How many records were lost, since nobody has read them in time.
+    /// Returns the number of flow log records lost because the ring buffer was full.
     ///
     /// # Errors
     /// The table cannot be read.
@@ -161,38 +174,38 @@ impl Kernel {
         self.tables.lost()
     }
 
-    /// What would become of a frame that a guest sends by an interface. Nothing changes by it, and nobody gets it.
+    /// Simulates a frame sent by the guest at `interface`. The frame is not delivered and no state changes.
     ///
     /// # Errors
-    /// The kernel does not try it.
+    /// The kernel rejects the test run.
     pub fn try_sent(&mut self, interface: u32, frame: &[u8]) -> Result<TestRun, Error> {
-        self.steps.follow(&self.program, Way::Sent(interface), frame)
+        self.steps.simulate(&self.program, Origin::Guest(interface), frame)
     }
 
-    /// The same of one that another machine sends for a network.
+    /// Like [`Self::try_sent`], for a frame received from another node over the overlay.
     ///
     /// # Errors
-    /// The kernel does not try it.
-    pub fn try_received(&mut self, machine: IpAddr, network: Vni, frame: &[u8]) -> Result<TestRun, Error> {
-        self.steps.follow(&self.program, Way::Received(machine, network), frame)
+    /// The kernel rejects the test run.
+    pub fn try_received(&mut self, node: IpAddr, network: Vni, frame: &[u8]) -> Result<TestRun, Error> {
+        self.steps.simulate(&self.program, Origin::Overlay(node, network), frame)
     }
 
-    /// Takes everything out of the kernel.
+    /// Detaches the program and unpins all its tables.
     ///
     /// # Errors
-    /// Something stays.
+    /// A pin cannot be removed.
     pub fn remove(mut self) -> Result<(), Error> {
-        self.hooks.look();
+        self.hooks.invalidate_pins();
         self.hooks.set(&mut self.program, &BTreeMap::new())?;
-        Ok(fs::remove_dir_all(&self.folder)?)
+        Ok(fs::remove_dir_all(&self.dir)?)
     }
 
-    /// Removes tables that only programs of other versions have used, none of which runs any more.
-    fn forget_others(&self) -> Result<(), Error> {
-        let ours = [rows_folder(), flows_folder(), HOOKS.to_owned()];
-        for entry in fs::read_dir(&self.folder)? {
+    /// Unpins tables of other format versions. Call it only after all earlier programs have been replaced.
+    fn remove_obsolete_tables(&self) -> Result<(), Error> {
+        let in_use = [rows_dir(), flows_dir(), HOOKS_DIR.to_owned()];
+        for entry in fs::read_dir(&self.dir)? {
             let entry = entry?;
-            if !ours.iter().any(|name| **name == *entry.file_name()) {
+            if !in_use.iter().any(|name| **name == *entry.file_name()) {
                 fs::remove_dir_all(entry.path())?;
             }
         }
@@ -200,17 +213,17 @@ impl Kernel {
     }
 }
 
-const HOOKS: &str = "hooks";
+const HOOKS_DIR: &str = "hooks";
 
-fn rows_folder() -> String {
+fn rows_dir() -> String {
     format!("rows-{FORMAT}")
 }
 
-fn flows_folder() -> String {
+fn flows_dir() -> String {
     format!("flows-{FLOW_FORMAT}")
 }
 
-/// Has the kernel make the tables that are not there yet.
+/// Loads the object file, creating any tables that are not pinned yet.
 pub(crate) fn load(loader: &mut EbpfLoader<'_>) -> Result<Ebpf, Error> {
     let loaded = loader.load(include_bytes_aligned!("../bpf/prismnet.o"));
     loaded.map_err(|error| Error::Load(Box::new(error)))

@@ -1,16 +1,18 @@
-//! PrismNET's path for packets in the kernel: an eBPF program, and what loads it and keeps its tables.
+//! PrismNET's data path: an eBPF program, its loader, and the code that maintains its tables (eBPF maps).
 //!
-//! The program (`bpf/`, in C) runs where packets arrive: at the machine's ends of its guests' interfaces, at the device by which machines reach each
-//! other, at the link to the network's services, and at interfaces of external networks. It is compiled by `bpf/compile.sh`, and the object is in the
-//! repository, so that nobody needs a compiler for it; `cargo xtask tidy` compares them. [`Kernel`] loads it, and makes its tables what
-//! `prismnet-fabric` says.
+//! The program (`bpf/`, in C) is attached wherever packets arrive: the host side of guest interfaces, the
+//! overlay device, the link to the guest services, and the interfaces of external networks. `bpf/compile.sh`
+//! compiles it. The object file is checked in, so a build needs no eBPF compiler; `cargo xtask tidy` checks
+//! that it matches the source. [`Kernel`] loads the program and fills its tables with the rows that
+//! `prismnet-fabric` computes.
 //!
 //! # Invariants
-//! - The program, its tables and its flows outlive the process: they are pinned in a file system of the kernel's. The next process goes on with them,
-//!   and its program takes the place of the old one between two packets.
-//! - Who may send what is written before those whom it is about, and goes after them. So no port is ever there without its rules.
-//! - After each change, everything that was decided before is decided anew.
-//! - Who only tries the way of a packet changes nothing: no flow, no counter, no record.
+//! - The program, its tables and its flows are pinned in bpffs and outlive the process. The next process
+//!   reuses them and replaces the program atomically.
+//! - Security rules are written before the ports that use them and removed after those ports, so a port never
+//!   exists without its rules.
+//! - Every change invalidates all cached forwarding decisions.
+//! - A test run changes no flow, counter or flow log record.
 #![forbid(unsafe_code)]
 
 mod error;
@@ -41,4 +43,4 @@ pub use self::{
 
 // Released names.
 #[doc(hidden)]
-pub use self::{Disposition as Fate, Inspector as Look, TestRun as Trial};
+pub use self::{Disposition as Outcome, Inspector as Look, TestRun as Trial};

@@ -1,6 +1,7 @@
 //! Flow log records from the eBPF program: starts, ends and denials.
 //!
-//! It waits in the kernel until somebody reads it, also while there is no process. What has no room there is counted.
+//! Records stay in a kernel ring buffer until they are read, even while no process runs. Records that do not
+//! fit are counted as lost.
 
 use std::{
     fmt,
@@ -14,59 +15,59 @@ use aya::{
 };
 use prismnet_fabric::{REASONS, Reason, rows::RuleNumber};
 
-use crate::{Error, tables::failed};
+use crate::{Error, tables::table_error};
 
-/// Records that nobody has read yet.
+/// A reader of the flow log's ring buffer.
 pub struct Records(RingBuf<MapData>);
 
-/// What a port has sent or got.
+/// A flow's counters for one direction.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// As they are on the wire: large ones that are cut later count by their parts.
+    /// Packets on the wire. A large packet that is segmented later counts once per segment.
     pub packets: u64,
-    /// From the header of IP on.
+    /// Bytes, counted from the IP header.
     pub bytes: u64,
 }
 
-/// What has become of a flow.
+/// The kind of a flow log record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Event {
-    /// Its first packet has passed.
+    /// The flow's first packet was allowed.
     Began,
-    /// It has been silent for long, or was closed.
+    /// The flow timed out or was closed.
     Ended,
-    /// Packets of the same kind were dropped, within a second.
+    /// Packets were dropped. Similar drops within a second share one record.
     Refused(Reason),
 }
 
-/// Something about a flow, as a port sees it.
+/// A flow log record, from one port's point of view.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// What has happened.
+    /// The kind of record.
     pub event: Event,
-    /// The machine's end of the port.
+    /// The index of the port's host-side interface.
     pub interface: u32,
-    /// The port's address, and its port of TCP or UDP. Of a ping, one of them is its identifier.
+    /// The local address and TCP or UDP port. For a ping, the local or remote port holds the identifier.
     pub local: (IpAddr, u16),
-    /// The other end. Unspecified: there were several.
+    /// The remote address and port. Unspecified if the record aggregates several peers.
     pub remote: (IpAddr, u16),
-    /// A number of IANA's; 0: there were several.
+    /// The IANA protocol number, or 0 if the record aggregates several protocols.
     pub protocol: u8,
-    /// The port has begun it.
+    /// Whether the port initiated the flow.
     pub is_sent: bool,
-    /// The rule that allows it; `None`: none was asked.
+    /// The rule that allowed the flow, or `None` if no rule was evaluated.
     pub rule: Option<RuleNumber>,
-    /// When the flow began, by the machine's monotonic clock. No two flows between the same ends have the same.
+    /// The flow's start time on the node's monotonic clock. Unique among flows between the same endpoints.
     pub began: Duration,
-    /// When this has happened. Of an end, when the last packet came, to the second.
+    /// The event's time. For [`Event::Ended`], the time of the last packet, to the second.
     pub at: Duration,
-    /// What the port has sent.
+    /// Traffic sent by the port.
     pub sent: Traffic,
-    /// What it has got.
+    /// Traffic received by the port.
     pub received: Traffic,
 }
 
-/// What is in them is the kernel's to show.
+/// Omits the buffer's contents, which are in the kernel.
 impl fmt::Debug for Records {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Records").finish_non_exhaustive()
@@ -74,41 +75,42 @@ impl fmt::Debug for Records {
 }
 
 impl Records {
-    pub(crate) fn of(program: &mut Ebpf) -> Result<Option<Self>, Error> {
+    pub(crate) fn from_program(program: &mut Ebpf) -> Result<Option<Self>, Error> {
         let Some(map) = program.take_map("records") else { return Ok(None) };
-        let records = RingBuf::<MapData>::try_from(map).map_err(|error| failed("records", error))?;
+        let records = RingBuf::<MapData>::try_from(map).map_err(|error| table_error("records", error))?;
         Ok(Some(Self(records)))
     }
 
-    /// The first one that nobody has read, which nobody reads again. `None`: there is none yet.
+    /// Consumes the oldest record. Returns `None` if the buffer is empty.
     pub fn read(&mut self) -> Option<Record> {
         loop {
             let item = self.0.next()?;
-            if let Some(record) = record(&item) {
+            if let Some(record) = parse_record(&item) {
                 return Some(record);
             }
         }
     }
 }
 
-/// As `struct record` in `bpf/layout.h` has it.
-pub(crate) fn record(bytes: &[u8]) -> Option<Record> {
+/// Parses `struct record` of `bpf/layout.h`.
+pub(crate) fn parse_record(bytes: &[u8]) -> Option<Record> {
     let reason = || REASONS.get(usize::from(*bytes.get(45)?)).map(|(reason, _)| *reason);
     let event = match bytes.get(44)? {
         0 => Event::Began,
         1 => Event::Ended,
         _ => Event::Refused(reason()?),
     };
-    let time = |at| Some(Duration::from_nanos(long(bytes, at)?));
-    let traffic = |at| Some(Traffic { packets: long(bytes, at)?, bytes: long(bytes, at + 8)? });
+    let time = |offset| Some(Duration::from_nanos(read_u64(bytes, offset)?));
+    let traffic =
+        |offset| Some(Traffic { packets: read_u64(bytes, offset)?, bytes: read_u64(bytes, offset + 8)? });
     Some(Record {
         event,
-        interface: u32::from_ne_bytes(part(bytes, 32)?),
-        local: (address(bytes, 0)?, u16::from_be_bytes(part(bytes, 36)?)),
-        remote: (address(bytes, 16)?, u16::from_be_bytes(part(bytes, 38)?)),
+        interface: u32::from_ne_bytes(read_array(bytes, 32)?),
+        local: (read_address(bytes, 0)?, u16::from_be_bytes(read_array(bytes, 36)?)),
+        remote: (read_address(bytes, 16)?, u16::from_be_bytes(read_array(bytes, 38)?)),
         protocol: *bytes.get(40)?,
         is_sent: *bytes.get(46)? != 0,
-        rule: Some(long(bytes, 48)?).filter(|rule| *rule != 0),
+        rule: Some(read_u64(bytes, 48)?).filter(|rule| *rule != 0),
         began: time(56)?,
         at: time(64)?,
         sent: traffic(72)?,
@@ -116,15 +118,14 @@ pub(crate) fn record(bytes: &[u8]) -> Option<Record> {
     })
 }
 
-/// Some bytes at an offset.
-pub(crate) fn part<const BYTES: usize>(bytes: &[u8], at: usize) -> Option<[u8; BYTES]> {
-    bytes.get(at..at + BYTES)?.try_into().ok()
+pub(crate) fn read_array<const BYTES: usize>(bytes: &[u8], offset: usize) -> Option<[u8; BYTES]> {
+    bytes.get(offset..offset + BYTES)?.try_into().ok()
 }
 
-pub(crate) fn long(bytes: &[u8], at: usize) -> Option<u64> {
-    part(bytes, at).map(u64::from_ne_bytes)
+pub(crate) fn read_u64(bytes: &[u8], offset: usize) -> Option<u64> {
+    read_array(bytes, offset).map(u64::from_ne_bytes)
 }
 
-pub(crate) fn address(bytes: &[u8], at: usize) -> Option<IpAddr> {
-    part::<16>(bytes, at).map(|octets| Ipv6Addr::from(octets).to_canonical())
+pub(crate) fn read_address(bytes: &[u8], offset: usize) -> Option<IpAddr> {
+    read_array::<16>(bytes, offset).map(|octets| Ipv6Addr::from(octets).to_canonical())
 }

@@ -1,4 +1,4 @@
-//! One table of the kernel's, which is made what rows say.
+//! Synchronizes one eBPF map with its desired rows.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,24 +9,24 @@ use std::{
 use aya::maps::{HashMap, LpmTrie, Map, MapData, MapError, lpm_trie::Key};
 use prismnet_fabric::rows::Rows;
 
-use crate::{Error, layout::Prefix, merge::differences};
+use crate::{Error, layout::Prefix, merge::for_each_difference};
 
-/// A row as the program has it; `None`: it does not need it.
-pub(crate) type Coded<K, V, Key, Value> = fn(&K, &V) -> Option<(Key, Value)>;
+/// Encodes a row as a map entry. Returns `None` if the map does not need the row.
+pub(crate) type Encoder<K, V, Key, Value> = fn(&K, &V) -> Option<(Key, Value)>;
 
-/// What a table is in the kernel: keys and values as bytes.
-pub(crate) trait Store: Send + Sync + Sized + 'static {
+/// An eBPF map with raw keys and values.
+pub(crate) trait RawMap: Send + Sync + Sized + 'static {
     type Key: Ord + Copy + Send + Sync;
     type Value: PartialEq + Copy;
 
-    /// One that outlives processes, by its file.
+    /// Opens a pinned map.
     fn open(path: &Path) -> Result<Self, MapError>;
     fn put(&mut self, key: &Self::Key, value: &Self::Value) -> Result<(), MapError>;
     fn delete(&mut self, key: &Self::Key) -> Result<(), MapError>;
-    fn all(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError>;
+    fn entries(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError>;
 }
 
-impl<const KEY: usize, const VALUE: usize> Store for HashMap<MapData, [u8; KEY], [u8; VALUE]> {
+impl<const KEY: usize, const VALUE: usize> RawMap for HashMap<MapData, [u8; KEY], [u8; VALUE]> {
     type Key = [u8; KEY];
     type Value = [u8; VALUE];
 
@@ -42,12 +42,12 @@ impl<const KEY: usize, const VALUE: usize> Store for HashMap<MapData, [u8; KEY],
         self.remove(key)
     }
 
-    fn all(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError> {
+    fn entries(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError> {
         self.iter().collect()
     }
 }
 
-impl<const KEY: usize, const VALUE: usize> Store for LpmTrie<MapData, [u8; KEY], [u8; VALUE]> {
+impl<const KEY: usize, const VALUE: usize> RawMap for LpmTrie<MapData, [u8; KEY], [u8; VALUE]> {
     type Key = Prefix<KEY>;
     type Value = [u8; VALUE];
 
@@ -63,119 +63,120 @@ impl<const KEY: usize, const VALUE: usize> Store for LpmTrie<MapData, [u8; KEY],
         self.remove(&Key::new(*bits, *key))
     }
 
-    fn all(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError> {
+    fn entries(&self) -> Result<BTreeMap<Self::Key, Self::Value>, MapError> {
         self.iter().map(|row| row.map(|(key, value)| ((key.prefix_len(), key.data()), value))).collect()
     }
 }
 
-/// What all tables can do.
-pub(crate) trait Kept: Send + Sync {
-    /// Writes what is new or other, and notes what is gone. Parts are there as they were and as they are. Returns how many rows were written.
+/// The type-erased interface of a [`Table`].
+pub(crate) trait DynTable: Send + Sync {
+    /// Writes added and changed rows, and marks removed ones as stale. `parts` holds the old and new version
+    /// of each part. Returns the number of rows written.
     fn write(&mut self, parts: &[(Option<&Rows>, Option<&Rows>)]) -> Result<usize, Error>;
-    /// The same if nobody knows what the table has.
-    fn compare(&mut self, parts: &[&Rows]) -> Result<usize, Error>;
-    /// Removes what is gone. Returns how many rows that were.
-    fn clear(&mut self) -> Result<usize, Error>;
-    /// The same table for another thread, by the folder with its file.
-    fn twin(&self, folder: &Path) -> Result<Box<dyn Kept>, Error>;
-    /// Whether the table has what these parts say, and nothing else.
-    fn is_right(&self, parts: &[&Rows]) -> Result<bool, Error>;
+    /// Like [`Self::write`], but reads the map to compute the changes. Used when its contents are unknown.
+    fn resync(&mut self, parts: &[&Rows]) -> Result<usize, Error>;
+    /// Deletes the stale rows and returns their number.
+    fn remove_stale(&mut self) -> Result<usize, Error>;
+    /// Opens another handle to the table from its pin in `dir`, for use on another thread.
+    fn reopen(&self, dir: &Path) -> Result<Box<dyn DynTable>, Error>;
+    /// Returns whether the table holds exactly the rows of `parts`.
+    fn is_in_sync(&self, parts: &[&Rows]) -> Result<bool, Error>;
 }
 
-/// Rows of one kind.
-pub(crate) struct Table<K: 'static, V: 'static, S: Store> {
+/// An eBPF map that holds one kind of row.
+pub(crate) struct Table<K: 'static, V: 'static, S: RawMap> {
     name: &'static str,
-    store: S,
-    /// Those of a part, in the order of their keys.
+    map: S,
+    /// Selects this table's rows from a part, in key order.
     rows: fn(&Rows) -> Vec<(&K, &V)>,
-    coded: Coded<K, V, S::Key, S::Value>,
-    /// What nobody wants any more.
-    gone: BTreeSet<S::Key>,
+    encode: Encoder<K, V, S::Key, S::Value>,
+    /// Keys that are pending deletion.
+    stale: BTreeSet<S::Key>,
 }
 
-impl<K: 'static, V: 'static, S: Store> Table<K, V, S> {
+impl<K: 'static, V: 'static, S: RawMap> Table<K, V, S> {
     pub(crate) fn new(
         name: &'static str,
-        store: S,
+        map: S,
         rows: fn(&Rows) -> Vec<(&K, &V)>,
-        coded: Coded<K, V, S::Key, S::Value>,
+        encode: Encoder<K, V, S::Key, S::Value>,
     ) -> Self {
-        Self { name, store, rows, coded, gone: BTreeSet::new() }
+        Self { name, map, rows, encode, stale: BTreeSet::new() }
     }
 
     fn put(&mut self, rows: &BTreeMap<S::Key, S::Value>) -> Result<usize, Error> {
         let mut outcome = Ok(rows.len());
         for (key, value) in rows {
-            // Another part may have had it before.
-            self.gone.remove(key);
-            let put = self.store.put(key, value).map_err(|error| self.failed(error));
-            // Where one has no room, others may only replace what is there.
-            outcome = outcome.and_then(|count| put.map(|()| count));
+            // The row may have moved here from another part.
+            self.stale.remove(key);
+            let result = self.map.put(key, value).map_err(|error| self.table_error(error));
+            // Continue after an error: a full map still accepts updates to existing keys.
+            outcome = outcome.and_then(|count| result.map(|()| count));
         }
         outcome
     }
 
-    /// What the table is to have.
-    fn wanted(&self, parts: &[&Rows]) -> BTreeMap<S::Key, S::Value> {
-        let (rows, coded) = (self.rows, self.coded);
-        let mut wanted = BTreeMap::new();
+    fn desired_entries(&self, parts: &[&Rows]) -> BTreeMap<S::Key, S::Value> {
+        let rows = self.rows;
+        let encode = self.encode;
+        let mut desired = BTreeMap::new();
         for part in parts {
-            wanted.extend(rows(part).into_iter().filter_map(|(key, value)| coded(key, value)));
+            desired.extend(rows(part).into_iter().filter_map(|(key, value)| encode(key, value)));
         }
-        wanted
+        desired
     }
 
-    fn failed(&self, error: MapError) -> Error {
+    fn table_error(&self, error: MapError) -> Error {
         Error::Table { table: self.name, source: Box::new(error) }
     }
 }
 
-impl<K: Ord + 'static, V: PartialEq + 'static, S: Store> Kept for Table<K, V, S> {
+impl<K: Ord + 'static, V: PartialEq + 'static, S: RawMap> DynTable for Table<K, V, S> {
     fn write(&mut self, parts: &[(Option<&Rows>, Option<&Rows>)]) -> Result<usize, Error> {
-        let coded = self.coded;
+        let encode = self.encode;
         let mut new: BTreeMap<S::Key, S::Value> = BTreeMap::new();
         for (before, after) in parts {
             let before = before.map(self.rows).unwrap_or_default();
             let after = after.map(self.rows).unwrap_or_default();
-            differences(&before, &after, |old, row| {
-                self.gone.extend(old.and_then(|(key, value)| coded(key, value)).map(|(key, _)| key));
-                new.extend(row.and_then(|(key, value)| coded(key, value)));
+            for_each_difference(&before, &after, |old, row| {
+                self.stale.extend(old.and_then(|(key, value)| encode(key, value)).map(|(key, _)| key));
+                new.extend(row.and_then(|(key, value)| encode(key, value)));
             });
         }
         self.put(&new)
     }
 
-    fn compare(&mut self, parts: &[&Rows]) -> Result<usize, Error> {
-        // It may be wanted again.
-        self.gone.clear();
-        let mut wanted = self.wanted(parts);
-        let found = self.store.all().map_err(|error| self.failed(error))?;
-        self.gone = found.keys().filter(|key| !wanted.contains_key(*key)).copied().collect();
-        wanted.retain(|key, value| found.get(key) != Some(&*value));
-        self.put(&wanted)
+    fn resync(&mut self, parts: &[&Rows]) -> Result<usize, Error> {
+        // A stale key may have become desired again.
+        self.stale.clear();
+        let mut desired = self.desired_entries(parts);
+        let actual = self.map.entries().map_err(|error| self.table_error(error))?;
+        self.stale = actual.keys().filter(|key| !desired.contains_key(*key)).copied().collect();
+        desired.retain(|key, value| actual.get(key) != Some(&*value));
+        self.put(&desired)
     }
 
-    fn clear(&mut self) -> Result<usize, Error> {
+    fn remove_stale(&mut self) -> Result<usize, Error> {
         let mut count = 0;
-        while let Some(key) = self.gone.pop_last() {
-            match self.store.delete(&key) {
+        while let Some(key) = self.stale.pop_last() {
+            match self.map.delete(&key) {
                 Ok(()) => count += 1,
-                // Somebody else was first.
+                // The row was already deleted externally.
                 Err(MapError::SyscallError(error)) if error.io_error.kind() == ErrorKind::NotFound => {}
-                Err(error) => return Err(self.failed(error)),
+                Err(error) => return Err(self.table_error(error)),
             }
         }
         Ok(count)
     }
 
-    fn twin(&self, folder: &Path) -> Result<Box<dyn Kept>, Error> {
-        let store = S::open(&folder.join(self.name)).map_err(|error| self.failed(error))?;
-        Ok(Box::new(Self::new(self.name, store, self.rows, self.coded)))
+    fn reopen(&self, dir: &Path) -> Result<Box<dyn DynTable>, Error> {
+        let map = S::open(&dir.join(self.name)).map_err(|error| self.table_error(error))?;
+        Ok(Box::new(Self::new(self.name, map, self.rows, self.encode)))
     }
 
-    fn is_right(&self, parts: &[&Rows]) -> Result<bool, Error> {
-        let found = self.store.all().map_err(|error| self.failed(error))?;
-        Ok(found == self.wanted(parts))
+    fn is_in_sync(&self, parts: &[&Rows]) -> Result<bool, Error> {
+        let actual = self.map.entries().map_err(|error| self.table_error(error))?;
+        Ok(actual == self.desired_entries(parts))
     }
 }
 
@@ -185,13 +186,13 @@ mod tests {
 
     use super::*;
 
-    const ROOM: usize = 2;
+    const CAPACITY: usize = 2;
 
-    /// It soon is full.
+    /// An in-memory map that holds at most [`CAPACITY`] entries.
     #[derive(Default)]
-    struct Small(BTreeMap<u32, u32>);
+    struct SmallMap(BTreeMap<u32, u32>);
 
-    impl Store for Small {
+    impl RawMap for SmallMap {
         type Key = u32;
         type Value = u32;
 
@@ -200,7 +201,7 @@ mod tests {
         }
 
         fn put(&mut self, key: &u32, value: &u32) -> Result<(), MapError> {
-            if self.0.len() >= ROOM && !self.0.contains_key(key) {
+            if self.0.len() >= CAPACITY && !self.0.contains_key(key) {
                 return Err(MapError::OutOfBounds { index: *key, max_entries: 2 });
             }
             self.0.insert(*key, *value);
@@ -212,13 +213,13 @@ mod tests {
             Ok(())
         }
 
-        fn all(&self) -> Result<BTreeMap<u32, u32>, MapError> {
+        fn entries(&self) -> Result<BTreeMap<u32, u32>, MapError> {
             Ok(self.0.clone())
         }
     }
 
-    fn rows(numbers: &[u32], instead: u32) -> Rows {
-        let block = Block { machine: [192, 0, 2, 1].into(), instead };
+    fn rows(numbers: &[u32], fallback: u32) -> Rows {
+        let block = Block { machine: [192, 0, 2, 1].into(), instead: fallback };
         Rows { blocks: numbers.iter().map(|number| (*number, block)).collect(), ..Rows::default() }
     }
 
@@ -226,19 +227,20 @@ mod tests {
         rows.blocks.iter().collect()
     }
 
-    fn coded(number: &u32, block: &Block) -> Option<(u32, u32)> {
+    fn encode(number: &u32, block: &Block) -> Option<(u32, u32)> {
         Some((*number, block.instead))
     }
 
     #[test]
-    fn full_table_changes_what_it_has_and_has_room_again() {
-        let mut table = Table::new("blocks", Small::default(), blocks, coded);
-        let (before, after) = (rows(&[1, 9], 0), rows(&[5, 9], 7));
-        assert_eq!(table.compare(&[&before]).unwrap(), 2);
+    fn full_table_still_updates_and_frees_rows() {
+        let mut table = Table::new("blocks", SmallMap::default(), blocks, encode);
+        let before = rows(&[1, 9], 0);
+        let after = rows(&[5, 9], 7);
+        assert_eq!(table.resync(&[&before]).unwrap(), 2);
         table.write(&[(Some(&before), Some(&after))]).unwrap_err();
-        assert_eq!(table.clear().unwrap(), 1);
-        assert_eq!(table.store.0, BTreeMap::from([(9, 7)]));
-        assert_eq!(table.compare(&[&after]).unwrap(), 1);
-        assert_eq!(table.store.0, BTreeMap::from([(5, 7), (9, 7)]));
+        assert_eq!(table.remove_stale().unwrap(), 1);
+        assert_eq!(table.map.0, BTreeMap::from([(9, 7)]));
+        assert_eq!(table.resync(&[&after]).unwrap(), 1);
+        assert_eq!(table.map.0, BTreeMap::from([(5, 7), (9, 7)]));
     }
 }

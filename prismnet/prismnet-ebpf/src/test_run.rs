@@ -1,6 +1,7 @@
-//! Sends frames through the program that nobody gets (`BPF_PROG_TEST_RUN`), and tells what it has decided about them.
+//! Simulates frames with `BPF_PROG_TEST_RUN` and reports the program's decisions.
 //!
-//! Such a frame has a mark, and comes from a place where no packet comes from. The program then changes nothing, and notes its steps.
+//! The program recognizes a simulated frame by its mark and by an origin that no real packet has. It then
+//! records its steps and changes no state.
 
 use std::{fmt, net::IpAddr};
 
@@ -14,94 +15,95 @@ use prismnet_fabric::{REASONS, Reason, Vni, rows::RuleNumber};
 use crate::{
     Error,
     layout::octets,
-    records::{address, long, part},
-    tables::failed,
+    records::{read_address, read_array, read_u64},
+    tables::table_error,
 };
 
-/// As `TRIAL` in `bpf/layout.h`.
+/// Must match `TRIAL` in `bpf/layout.h`.
 const MARK: u32 = 0x504e_5452;
-/// Any interface but loopback, where the kernel has trials run.
-const ELSEWHERE: u32 = 2;
-/// `struct steps`, and each of its steps.
+/// Any interface index other than that of loopback, on which the kernel executes test runs.
+const NON_LOOPBACK_INTERFACE: u32 = 2;
+/// The sizes of `struct steps` and `struct step`.
 const STEPS_BYTES: usize = 8 + STEP_BYTES * STEPS_MAX;
 const STEP_BYTES: usize = 48;
 const STEPS_MAX: usize = 8;
-/// `struct __sk_buff`, and where it has the mark, the interface and the control block.
+/// The size of `struct __sk_buff`, and the offsets of its mark, interface and control block.
 const CONTEXT_BYTES: usize = 192;
-const MARK_AT: usize = 8;
-const INTERFACE_AT: usize = 36;
-const NOTES_AT: usize = 48;
-/// A frame grows by no more than what an error quotes.
+const MARK_OFFSET: usize = 8;
+const INTERFACE_OFFSET: usize = 36;
+const CONTROL_BLOCK_OFFSET: usize = 48;
+/// The output buffer's size. A frame grows by at most the packet quoted in an ICMP error.
 const FRAME_BYTES_MAX: usize = 4_096;
 
-/// What would become of a frame.
+/// The result of simulating a frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TestRun {
-    /// What was decided, in this order.
+    /// The program's decisions, in order.
     pub steps: Vec<Step>,
-    /// How it ends here.
+    /// The frame's final disposition on this node.
     pub fate: Disposition,
-    /// What it is then.
+    /// The frame as rewritten by the program.
     pub frame: Vec<u8>,
 }
 
-/// Something that the program has decided.
+/// One decision of the program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
-    /// What it was about.
+    /// The kind of decision.
     pub decision: Decision,
-    /// In which network.
+    /// The network in which it was taken.
     pub network: Vni,
-    /// By which rule; `None`: none was asked.
+    /// The matching rule, or `None` if no rule was evaluated.
     pub rule: Option<RuleNumber>,
-    /// From whom, as that network knows the sender, and to whom. At a port, its own address comes first.
+    /// The source and destination addresses as seen in that network. For a decision at a port, the port's
+    /// address comes first.
     pub ends: (IpAddr, IpAddr),
 }
 
-/// What a step is about.
+/// The kind of a [`Step`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Decision {
     /// The sender is in the network, and may send from its address.
     Sender,
-    /// Whoever gets it is in the network.
+    /// The destination was found in the network.
     Receiver,
-    /// It belongs to a flow that is there already.
+    /// The packet belongs to an existing flow.
     KnownFlow,
-    /// The sender's rules let it out.
+    /// The sender's egress rules allow the packet.
     LetOut,
-    /// The receiver's rules let it in.
+    /// The receiver's ingress rules allow the packet.
     LetIn,
 }
 
-/// How a frame ends at a machine.
+/// The final action that a node takes on a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disposition {
-    /// It is dropped.
+    /// Dropped for this reason.
     Dropped(Reason),
-    /// It says nothing that anybody needs to know.
+    /// Discarded silently, because it needs no action.
     Ignored,
-    /// The network itself answers.
+    /// Answered by the data path itself.
     Answered,
-    /// A port gets it, which is plugged in by this interface.
+    /// Delivered to the port at this interface.
     Delivered(u32),
-    /// Another machine gets it.
+    /// Tunnelled to another node.
     Carried,
-    /// The network's services get it.
+    /// Passed to the guest services.
     Served,
-    /// It leaves the cloud.
+    /// Sent out of the cloud.
     Released,
 }
 
-/// By which way a frame comes.
+/// The origin of a simulated frame.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Way {
-    /// From a guest, by its interface.
-    Sent(u32),
-    /// From another machine, for a network.
-    Received(IpAddr, Vni),
+pub(crate) enum Origin {
+    /// The guest at this interface.
+    Guest(u32),
+    /// The node with this address, sending to this network.
+    Overlay(IpAddr, Vni),
 }
 
-/// What the program notes.
+/// The map in which the program records the steps of a test run.
 pub(crate) struct Steps(pub(crate) Array<MapData, [u8; STEPS_BYTES]>);
 
 impl fmt::Debug for Steps {
@@ -111,48 +113,57 @@ impl fmt::Debug for Steps {
 }
 
 impl Steps {
-    /// Sends a frame on its way.
-    pub(crate) fn follow(&mut self, program: &Ebpf, way: Way, frame: &[u8]) -> Result<TestRun, Error> {
-        self.0.set(0, [0_u8; STEPS_BYTES], 0).map_err(|error| failed("steps", error))?;
-        let name = if matches!(way, Way::Sent(_)) { "guest" } else { "overlay" };
-        let part = program.program(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
-        let part = <&SchedClassifier>::try_from(part).map_err(|error| Error::Program(Box::new(error)))?;
-        let (context, mut told, mut out) = (context(way), [0; CONTEXT_BYTES], vec![0; FRAME_BYTES_MAX]);
+    /// Runs the program on a frame and collects its decisions.
+    pub(crate) fn simulate(
+        &mut self,
+        program: &Ebpf,
+        origin: Origin,
+        frame: &[u8],
+    ) -> Result<TestRun, Error> {
+        self.0.set(0, [0_u8; STEPS_BYTES], 0).map_err(|error| table_error("steps", error))?;
+        let name = if matches!(origin, Origin::Guest(_)) { "guest" } else { "overlay" };
+        let entry_point = program.program(&format!("prismnet_{name}")).ok_or(Error::Missing(name))?;
+        let entry_point =
+            <&SchedClassifier>::try_from(entry_point).map_err(|error| Error::Program(Box::new(error)))?;
+        let context = context(origin);
+        let mut context_out = [0; CONTEXT_BYTES];
+        let mut frame_out = vec![0; FRAME_BYTES_MAX];
         let options = TestRunOptions {
             data_in: Some(frame),
-            data_out: Some(&mut out),
+            data_out: Some(&mut frame_out),
             ctx_in: Some(&context),
-            ctx_out: Some(&mut told),
+            ctx_out: Some(&mut context_out),
             ..TestRunOptions::new()
         };
-        let ran = part.test_run(options).map_err(|error| Error::Program(Box::new(error)))?;
-        out.truncate(usize::try_from(ran.data_size_out).unwrap_or(FRAME_BYTES_MAX));
-        let noted = self.0.get(&0, 0).map_err(|error| failed("steps", error))?;
-        let fate = fate(&told).ok_or(Error::Missing("word about the packet"))?;
-        Ok(TestRun { steps: steps(&noted), fate, frame: out })
+        let result = entry_point.test_run(options).map_err(|error| Error::Program(Box::new(error)))?;
+        frame_out.truncate(usize::try_from(result.data_size_out).unwrap_or(FRAME_BYTES_MAX));
+        let raw_steps = self.0.get(&0, 0).map_err(|error| table_error("steps", error))?;
+        let disposition = parse_disposition(&context_out).ok_or(Error::Missing("word about the packet"))?;
+        Ok(TestRun { steps: parse_steps(&raw_steps), fate: disposition, frame: frame_out })
     }
 }
 
-/// What the kernel is told besides the frame.
-fn context(way: Way) -> [u8; CONTEXT_BYTES] {
-    let (interface, notes) = match way {
-        Way::Sent(interface) => (interface, Vec::new()),
-        Way::Received(machine, network) => {
-            (ELSEWHERE, [&network.to_ne_bytes()[..], &octets(machine)].concat())
+/// Builds the `struct __sk_buff` for a test run.
+fn context(origin: Origin) -> [u8; CONTEXT_BYTES] {
+    let (interface, control_block) = match origin {
+        Origin::Guest(interface) => (interface, Vec::new()),
+        Origin::Overlay(node, network) => {
+            (NON_LOOPBACK_INTERFACE, [&network.to_ne_bytes()[..], &octets(node)].concat())
         }
     };
     let mut context = [0; CONTEXT_BYTES];
-    context[MARK_AT..MARK_AT + 4].copy_from_slice(&MARK.to_ne_bytes());
-    context[INTERFACE_AT..INTERFACE_AT + 4].copy_from_slice(&interface.to_ne_bytes());
-    context[NOTES_AT..NOTES_AT + notes.len()].copy_from_slice(&notes);
+    context[MARK_OFFSET..MARK_OFFSET + 4].copy_from_slice(&MARK.to_ne_bytes());
+    context[INTERFACE_OFFSET..INTERFACE_OFFSET + 4].copy_from_slice(&interface.to_ne_bytes());
+    context[CONTROL_BLOCK_OFFSET..CONTROL_BLOCK_OFFSET + control_block.len()].copy_from_slice(&control_block);
     context
 }
 
-/// As `enum fate` in `bpf/layout.h` has it.
-fn fate(told: &[u8]) -> Option<Disposition> {
-    let note = |place: usize| part(told, NOTES_AT + 4 * place).map(u32::from_ne_bytes);
-    let detail = note(1)?;
-    Some(match note(0)? {
+/// Parses `enum fate` of `bpf/layout.h` from the control block.
+fn parse_disposition(context_out: &[u8]) -> Option<Disposition> {
+    let read_word =
+        |index: usize| read_array(context_out, CONTROL_BLOCK_OFFSET + 4 * index).map(u32::from_ne_bytes);
+    let detail = read_word(1)?;
+    Some(match read_word(0)? {
         1 => Disposition::Dropped(REASONS.get(usize::try_from(detail).ok()?)?.0),
         2 => Disposition::Ignored,
         3 => Disposition::Answered,
@@ -164,15 +175,15 @@ fn fate(told: &[u8]) -> Option<Disposition> {
     })
 }
 
-fn steps(noted: &[u8]) -> Vec<Step> {
-    let count = part(noted, 0).map_or(0, u32::from_ne_bytes);
+fn parse_steps(bytes: &[u8]) -> Vec<Step> {
+    let count = read_array(bytes, 0).map_or(0, u32::from_ne_bytes);
     let count = usize::try_from(count).unwrap_or(STEPS_MAX).min(STEPS_MAX);
-    noted[8..].chunks_exact(STEP_BYTES).take(count).filter_map(step).collect()
+    bytes[8..].chunks_exact(STEP_BYTES).take(count).filter_map(parse_step).collect()
 }
 
-/// As `struct step` and `enum decision` in `bpf/layout.h` have it.
-fn step(noted: &[u8]) -> Option<Step> {
-    let decision = match u32::from_ne_bytes(part(noted, 0)?) {
+/// Parses `struct step` and `enum decision` of `bpf/layout.h`.
+fn parse_step(bytes: &[u8]) -> Option<Step> {
+    let decision = match u32::from_ne_bytes(read_array(bytes, 0)?) {
         0 => Decision::Sender,
         1 => Decision::Receiver,
         2 => Decision::KnownFlow,
@@ -180,7 +191,7 @@ fn step(noted: &[u8]) -> Option<Step> {
         4 => Decision::LetIn,
         _ => return None,
     };
-    let rule = Some(long(noted, 8)?).filter(|rule| *rule != 0);
-    let network = u32::from_ne_bytes(part(noted, 4)?);
-    Some(Step { decision, network, rule, ends: (address(noted, 16)?, address(noted, 32)?) })
+    let rule = Some(read_u64(bytes, 8)?).filter(|rule| *rule != 0);
+    let network = u32::from_ne_bytes(read_array(bytes, 4)?);
+    Some(Step { decision, network, rule, ends: (read_address(bytes, 16)?, read_address(bytes, 32)?) })
 }

@@ -1,4 +1,4 @@
-//! Frames in and out of the program.
+//! Tests that run the eBPF program on single frames.
 
 mod agreement;
 mod frames;
@@ -21,21 +21,21 @@ use uuid::Uuid;
 
 use self::{
     frames::frame,
-    machine::{Fate, Machine, load},
+    machine::{Outcome, TestNode, load},
 };
 
 const GROUP: Uuid = Uuid::from_u128(100);
 const ANN: Uuid = Uuid::from_u128(10);
 const BEN: Uuid = Uuid::from_u128(11);
-/// Their interfaces.
-const ANNS: u32 = 210;
-const BENS: u32 = 211;
-/// Loopback, which each machine has.
-const OUTSIDE: u32 = 1;
-/// In a range for documentation: somebody outside, a floating IP, and the address that everybody shares.
-const STRANGER: &str = "198.51.100.7";
-const FLOATING: &str = "203.0.113.10";
-const SHARED: &str = "203.0.113.1";
+/// The interface indexes of the ports `ANN` and `BEN`.
+const ANN_INTERFACE: u32 = 210;
+const BEN_INTERFACE: u32 = 211;
+/// The external network's interface: loopback, which always exists.
+const UPLINK: u32 = 1;
+/// Addresses from the documentation ranges: an external host, a floating IP and the shared SNAT address.
+const EXTERNAL_HOST: &str = "198.51.100.7";
+const FLOATING_IP: &str = "203.0.113.10";
+const SNAT_IP: &str = "203.0.113.1";
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -52,21 +52,21 @@ fn port(host: u8) -> Arc<Port> {
     })
 }
 
-/// Ann and Ben are in network 1, which leads outside by network 4. Ann has a floating IP there.
-fn town() -> Fabric {
-    let outside = Hop::Outside { network: 4, from: Some(ip(SHARED)) };
+/// Ann and Ben are ports in network 1, whose default route uses external network 4. Ann has a floating IP.
+fn topology() -> Fabric {
+    let default_route = Hop::Outside { network: 4, from: Some(ip(SNAT_IP)) };
     let inside = Network {
         is_enabled: true,
         mtu: 1_450,
         ports: [(ANN, port(10)), (BEN, port(11))].into_iter().collect(),
-        routes: BTreeMap::from([("0.0.0.0/0".parse().unwrap(), outside)]),
+        routes: BTreeMap::from([("0.0.0.0/0".parse().unwrap(), default_route)]),
         ..Network::default()
     };
     let external = Network {
         is_enabled: true,
         mtu: 1_500,
-        gateways: BTreeSet::from([ip(SHARED)]),
-        floats: BTreeMap::from([(ip(FLOATING), Float { network: 1, address: ip("10.0.1.10") })]),
+        gateways: BTreeSet::from([ip(SNAT_IP)]),
+        floats: BTreeMap::from([(ip(FLOATING_IP), Float { network: 1, address: ip("10.0.1.10") })]),
         ..Network::default()
     };
     let rule = |id: u128, direction, protocol| Rule {
@@ -84,24 +84,25 @@ fn town() -> Fabric {
     }
 }
 
-fn here() -> LocalState {
-    let devices = [(ANN, ANNS), (BEN, BENS)];
+fn local_state() -> LocalState {
+    let devices = [(ANN, ANN_INTERFACE), (BEN, BEN_INTERFACE)];
     let devices = devices.map(|(id, interface)| (id, Device { interface, is_namespace: true }));
-    LocalState { devices: BTreeMap::from(devices), outsides: BTreeMap::from([(4, OUTSIDE)]) }
+    LocalState { devices: BTreeMap::from(devices), outsides: BTreeMap::from([(4, UPLINK)]) }
 }
 
-/// The machine of the town.
-fn settled() -> Machine {
-    let mut machine = load();
-    machine.apply(&town(), here(), &[]);
-    machine
+/// Returns a node that has [`topology`] applied.
+fn configured_node() -> TestNode {
+    let mut node = load();
+    node.apply(&topology(), local_state(), &[]);
+    node
 }
 
 fn packet(from: &str, to: &str, payload: Payload) -> Packet {
-    let (from, to) = (ip(from), ip(to));
-    // Ann's address ends with 10, and her MAC address too.
-    let IpAddr::V4(own) = from else { panic!("these are of IPv4") };
-    let mac = Mac([0x0a, 0x50, 0x4e, 1, 0, own.octets()[3]]);
+    let from = ip(from);
+    let to = ip(to);
+    // A port's MAC address ends with the last octet of its IPv4 address.
+    let IpAddr::V4(source) = from else { panic!("expected an IPv4 address") };
+    let mac = Mac([0x0a, 0x50, 0x4e, 1, 0, source.octets()[3]]);
     let ip = Ip { from, to, hops: 64, bytes: 100, fragment: None, payload };
     Packet { from: mac, to: Mac::NETWORK, vlan: None, content: Content::Ip(ip) }
 }
@@ -110,10 +111,10 @@ fn tcp(from: u16, to: u16) -> Payload {
     Payload::Tcp { from, to, flags: 0x10 }
 }
 
-/// The names in one of the program's enumerations.
-fn names(of: &str) -> Vec<String> {
+/// Returns the lower-case variant names of an enum in `bpf/layout.h`.
+fn c_enum_variants(enum_name: &str) -> Vec<String> {
     let layout = include_str!("../bpf/layout.h");
-    let (_, rest) = layout.split_once(&format!("enum {of} {{")).unwrap();
+    let (_, rest) = layout.split_once(&format!("enum {enum_name} {{")).unwrap();
     let (body, _) = rest.split_once('}').unwrap();
     let lines = body.lines().map(str::trim).filter(|line| line.ends_with(','));
     lines.map(|line| line.trim_end_matches(',').to_ascii_lowercase()).collect()
@@ -121,131 +122,151 @@ fn names(of: &str) -> Vec<String> {
 
 #[test]
 #[ignore = "needs root"]
-fn program_and_crate_have_the_same_reasons_in_the_same_order() {
-    let known = REASONS.iter().map(|(_, name)| *name).chain(["reasons"]);
-    assert_eq!(names("reason"), known.collect::<Vec<_>>());
+fn drop_reasons_match_c_enum() {
+    let expected = REASONS.iter().map(|(_, name)| *name).chain(["reasons"]);
+    assert_eq!(c_enum_variants("reason"), expected.collect::<Vec<_>>());
 }
 
 #[test]
 #[ignore = "needs root"]
-fn withdrawn_rule_ends_what_it_has_allowed_at_the_next_packet() {
-    let mut machine = settled();
-    let there = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
-    let back = frame(&packet("10.0.1.11", "10.0.1.10", tcp(80, 5_000)));
-    assert_eq!(machine.send(ANNS, &there).0, Fate::Delivered(BENS, 1));
-    assert_eq!(machine.send(BENS, &back).0, Fate::Delivered(ANNS, 1));
-    let mut town = town();
-    town.groups.insert(GROUP, Arc::new(Group::default()));
-    machine.apply(&town, here(), &[]);
-    assert_eq!(machine.send(ANNS, &there).0, Fate::Dropped(Reason::RefusedOut));
-    assert_eq!(machine.send(BENS, &back).0, Fate::Dropped(Reason::RefusedOut));
-    assert_eq!(machine.dropped(Reason::RefusedOut), 2);
+fn removing_rule_cuts_existing_flows() {
+    let mut node = configured_node();
+    let request = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
+    let reply = frame(&packet("10.0.1.11", "10.0.1.10", tcp(80, 5_000)));
+    assert_eq!(node.send(ANN_INTERFACE, &request).0, Outcome::Delivered(BEN_INTERFACE, 1));
+    assert_eq!(node.send(BEN_INTERFACE, &reply).0, Outcome::Delivered(ANN_INTERFACE, 1));
+    let mut fabric = topology();
+    fabric.groups.insert(GROUP, Arc::new(Group::default()));
+    node.apply(&fabric, local_state(), &[]);
+    assert_eq!(node.send(ANN_INTERFACE, &request).0, Outcome::Dropped(Reason::RefusedOut));
+    assert_eq!(node.send(BEN_INTERFACE, &reply).0, Outcome::Dropped(Reason::RefusedOut));
+    assert_eq!(node.dropped(Reason::RefusedOut), 2);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn port_with_too_many_flows_gets_no_more_and_others_do() {
-    let machine = settled();
+fn flow_limit_applies_per_port() {
+    let node = configured_node();
     let send = |interface, from: &str, to: &str, source: u16, target| {
-        machine.send(interface, &frame(&packet(from, to, tcp(source, target)))).0
+        node.send(interface, &frame(&packet(from, to, tcp(source, target)))).0
     };
-    let outcomes = (0..=u16::MAX).map(|source| send(ANNS, "10.0.1.10", STRANGER, source, 80));
-    assert!(outcomes.into_iter().all(|fate| fate == Fate::Released(4)));
-    assert_eq!(send(ANNS, "10.0.1.10", STRANGER, 1, 81), Fate::Dropped(Reason::TooManyFlows));
-    assert_eq!(send(ANNS, "10.0.1.10", STRANGER, 1, 80), Fate::Released(4));
-    assert_eq!(send(BENS, "10.0.1.11", STRANGER, 1, 81), Fate::Released(4));
+    let outcomes = (0..=u16::MAX).map(|source| send(ANN_INTERFACE, "10.0.1.10", EXTERNAL_HOST, source, 80));
+    assert!(outcomes.into_iter().all(|outcome| outcome == Outcome::ToExternal(4)));
+    assert_eq!(
+        send(ANN_INTERFACE, "10.0.1.10", EXTERNAL_HOST, 1, 81),
+        Outcome::Dropped(Reason::TooManyFlows)
+    );
+    assert_eq!(send(ANN_INTERFACE, "10.0.1.10", EXTERNAL_HOST, 1, 80), Outcome::ToExternal(4));
+    assert_eq!(send(BEN_INTERFACE, "10.0.1.11", EXTERNAL_HOST, 1, 81), Outcome::ToExternal(4));
 }
 
 #[test]
 #[ignore = "needs root"]
-fn each_port_has_room_for_some_flows_however_many_others_have() {
-    let mut machine = settled();
-    machine.count_flows(1 << 21);
-    for (interface, own) in [(ANNS, "10.0.1.10"), (BENS, "10.0.1.11")] {
-        let send = |source: u16| machine.send(interface, &frame(&packet(own, STRANGER, tcp(source, 80)))).0;
-        let sent = (1_024..1_424).filter(|source| send(*source) == Fate::Released(4)).count();
-        assert_eq!(sent, 256, "{own}");
+fn full_flow_table_leaves_reserve_per_port() {
+    let mut node = configured_node();
+    node.set_flow_count(1 << 21);
+    for (interface, fixed_ip) in [(ANN_INTERFACE, "10.0.1.10"), (BEN_INTERFACE, "10.0.1.11")] {
+        let send =
+            |source: u16| node.send(interface, &frame(&packet(fixed_ip, EXTERNAL_HOST, tcp(source, 80)))).0;
+        let sent = (1_024..1_424).filter(|source| send(*source) == Outcome::ToExternal(4)).count();
+        assert_eq!(sent, 256, "{fixed_ip}");
     }
 }
 
 #[test]
 #[ignore = "needs root"]
-fn nobody_has_the_first_fragments_of_others_forgotten() {
-    let machine = settled();
+fn fragment_flood_does_not_evict_other_ports() {
+    let node = configured_node();
     let send = |interface, from, id, offset| {
-        let mut packet = packet(from, STRANGER, Payload::Udp { from: 5_000, to: 53 });
+        let mut packet = packet(from, EXTERNAL_HOST, Payload::Udp { from: 5_000, to: 53 });
         if let Content::Ip(ip) = &mut packet.content {
             ip.fragment = Some(Fragment { id, offset, is_last: offset > 0 });
         }
-        machine.send(interface, &frame(&packet)).0
+        node.send(interface, &frame(&packet)).0
     };
-    assert_eq!(send(BENS, "10.0.1.11", 1, 0), Fate::Released(4));
-    assert!((0..20_000).all(|id| send(ANNS, "10.0.1.10", id, 0) == Fate::Released(4)));
-    assert_eq!(send(BENS, "10.0.1.11", 1, 16), Fate::Released(4));
-    assert_eq!(send(BENS, "10.0.1.11", 2, 16), Fate::Dropped(Reason::LostFragment));
+    assert_eq!(send(BEN_INTERFACE, "10.0.1.11", 1, 0), Outcome::ToExternal(4));
+    assert!((0..20_000).all(|id| send(ANN_INTERFACE, "10.0.1.10", id, 0) == Outcome::ToExternal(4)));
+    assert_eq!(send(BEN_INTERFACE, "10.0.1.11", 1, 16), Outcome::ToExternal(4));
+    assert_eq!(send(BEN_INTERFACE, "10.0.1.11", 2, 16), Outcome::Dropped(Reason::LostFragment));
 }
 
 #[test]
 #[ignore = "needs root"]
-fn machines_that_are_not_of_the_cloud_are_not_heard() {
-    let mut machine = settled();
+fn overlay_drops_packets_from_unknown_nodes() {
+    let mut node = configured_node();
     let packet = frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80)));
-    let other = ip("192.0.2.2");
-    assert_eq!(machine.receive(other, 1, &packet).0, Fate::Dropped(Reason::Stranger));
-    machine.apply(&town(), here(), &[other]);
-    assert_eq!(machine.receive(other, 1, &packet).0, Fate::Delivered(BENS, 1));
-    assert_eq!(machine.receive(other, 2, &packet).0, Fate::Dropped(Reason::NoReceiver));
+    let peer = ip("192.0.2.2");
+    assert_eq!(node.receive(peer, 1, &packet).0, Outcome::Dropped(Reason::Stranger));
+    node.apply(&topology(), local_state(), &[peer]);
+    assert_eq!(node.receive(peer, 1, &packet).0, Outcome::Delivered(BEN_INTERFACE, 1));
+    assert_eq!(node.receive(peer, 2, &packet).0, Outcome::Dropped(Reason::NoReceiver));
 }
 
 #[test]
 #[ignore = "needs root"]
-fn answers_from_outside_reach_whoever_has_asked() {
-    let machine = settled();
-    for (interface, own, outside) in [(ANNS, "10.0.1.10", FLOATING), (BENS, "10.0.1.11", SHARED)] {
-        let (fate, sent) = machine.send(interface, &frame(&packet(own, STRANGER, tcp(5_000, 443))));
-        assert_eq!((fate, frames::read(&sent)), (Fate::Released(4), (ip(outside), ip(STRANGER))));
-        // Loopback has no address on Ethernet.
-        let answer = Packet { to: Mac([0; 6]), ..packet(STRANGER, outside, tcp(443, 5_000)) };
-        let (fate, got) = machine.let_in(OUTSIDE, &frame(&answer)).unwrap();
-        assert_eq!((fate, frames::read(&got)), (Fate::Delivered(interface, 1), (ip(STRANGER), ip(own))));
+fn external_replies_reach_originating_port() {
+    let node = configured_node();
+    for (interface, fixed_ip, public_ip) in
+        [(ANN_INTERFACE, "10.0.1.10", FLOATING_IP), (BEN_INTERFACE, "10.0.1.11", SNAT_IP)]
+    {
+        let (outcome, sent) = node.send(interface, &frame(&packet(fixed_ip, EXTERNAL_HOST, tcp(5_000, 443))));
+        assert_eq!(
+            (outcome, frames::verify(&sent)),
+            (Outcome::ToExternal(4), (ip(public_ip), ip(EXTERNAL_HOST)))
+        );
+        // Loopback's MAC address is all zeros.
+        let reply = Packet { to: Mac([0; 6]), ..packet(EXTERNAL_HOST, public_ip, tcp(443, 5_000)) };
+        let (outcome, received) = node.receive_external(UPLINK, &frame(&reply)).unwrap();
+        assert_eq!(
+            (outcome, frames::verify(&received)),
+            (Outcome::Delivered(interface, 1), (ip(EXTERNAL_HOST), ip(fixed_ip)))
+        );
     }
-    let other = Packet { to: Mac([0; 6]), ..packet(STRANGER, SHARED, tcp(443, 5_001)) };
-    assert_eq!(machine.let_in(OUTSIDE, &frame(&other)).unwrap().0, Fate::Ignored, "it is for nobody here");
-    // Who is outside cannot pretend to be Ben.
-    let lie = Packet { to: Mac([0; 6]), ..packet("10.0.1.11", FLOATING, tcp(443, 5_001)) };
-    assert_eq!(machine.let_in(OUTSIDE, &frame(&lie)).unwrap().0, Fate::Dropped(Reason::SpoofedAddress));
+    let unsolicited = Packet { to: Mac([0; 6]), ..packet(EXTERNAL_HOST, SNAT_IP, tcp(443, 5_001)) };
+    assert_eq!(
+        node.receive_external(UPLINK, &frame(&unsolicited)).unwrap().0,
+        Outcome::Ignored,
+        "no flow matches"
+    );
+    // An external host cannot spoof Ben's address.
+    let spoofed = Packet { to: Mac([0; 6]), ..packet("10.0.1.11", FLOATING_IP, tcp(443, 5_001)) };
+    assert_eq!(
+        node.receive_external(UPLINK, &frame(&spoofed)).unwrap().0,
+        Outcome::Dropped(Reason::SpoofedAddress)
+    );
 }
 
 #[test]
 #[ignore = "needs root"]
-fn only_shared_addresses_outside_have_ports_of_other_machines() {
-    let mut machine = settled();
-    let (mut town, other) = (town(), BTreeSet::from([ip("192.0.2.2")]));
-    let inside = Arc::make_mut(town.networks.get_mut(&1).unwrap());
+fn nat_port_blocks_apply_only_to_snat_addresses() {
+    let mut node = configured_node();
+    let mut fabric = topology();
+    let peers = BTreeSet::from([ip("192.0.2.2")]);
+    let inside = Arc::make_mut(fabric.networks.get_mut(&1).unwrap());
     inside.gateways.insert(ip("10.0.1.1"));
-    let external = Arc::make_mut(town.networks.get_mut(&4).unwrap());
+    let external = Arc::make_mut(fabric.networks.get_mut(&4).unwrap());
     external.routes.insert("203.0.113.0/24".parse().unwrap(), Hop::Outside { network: 4, from: None });
-    let blocks = blocks(ip("192.0.2.1"), &other);
-    machine.apply_with(&town, here(), Rows { machines: other, blocks, ..Rows::default() });
-    let mut carried = 0;
+    let blocks = blocks(ip("192.0.2.1"), &peers);
+    node.apply_with(&fabric, local_state(), Rows { machines: peers, blocks, ..Rows::default() });
+    let mut tunnelled = 0;
     for target in (0..=u16::MAX).step_by(64) {
-        let send = |to| machine.send(BENS, &frame(&packet("10.0.1.11", to, tcp(5_000, target)))).0;
-        assert_eq!(send("10.0.1.1"), Fate::Dropped(Reason::NoReceiver), "port {target}");
-        carried += u32::from(send(SHARED) == Fate::Carried([192, 0, 2, 2], 4));
+        let send = |to| node.send(BEN_INTERFACE, &frame(&packet("10.0.1.11", to, tcp(5_000, target)))).0;
+        assert_eq!(send("10.0.1.1"), Outcome::Dropped(Reason::NoReceiver), "port {target}");
+        tunnelled += u32::from(send(SNAT_IP) == Outcome::Tunnelled([192, 0, 2, 2], 4));
     }
-    assert_eq!(carried, 512, "each machine has half of them");
+    assert_eq!(tunnelled, 512, "each node owns half of the blocks");
 }
 
 #[test]
 #[ignore = "needs root"]
-fn nobody_sends_outside_what_could_be_from_a_machine() {
-    let mut machine = settled();
-    machine.apply(&town(), here(), &[ip("192.0.2.2")]);
+fn guest_cannot_send_vxlan_to_node() {
+    let mut node = configured_node();
+    node.apply(&topology(), local_state(), &[ip("192.0.2.2")]);
     let send = |to, port| {
         let payload = Payload::Udp { from: 5_000, to: port };
-        machine.send(ANNS, &frame(&packet("10.0.1.10", to, payload))).0
+        node.send(ANN_INTERFACE, &frame(&packet("10.0.1.10", to, payload))).0
     };
-    assert_eq!(send("192.0.2.2", 4_789), Fate::Dropped(Reason::NoReceiver));
-    assert_eq!(send("192.0.2.2", 4_790), Fate::Released(4));
-    assert_eq!(send(STRANGER, 4_789), Fate::Released(4));
+    assert_eq!(send("192.0.2.2", 4_789), Outcome::Dropped(Reason::NoReceiver));
+    assert_eq!(send("192.0.2.2", 4_790), Outcome::ToExternal(4));
+    assert_eq!(send(EXTERNAL_HOST, 4_789), Outcome::ToExternal(4));
 }

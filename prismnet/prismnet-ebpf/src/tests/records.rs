@@ -1,129 +1,135 @@
-//! What the program writes down of flows, and what it says of packets that only try the way.
+//! Tests of flow log records and of simulated frames.
 
 use std::{thread::sleep, time::Duration};
 
 use super::*;
 use crate::{Decision, Event, Record, TestRun};
 
-/// Longer than refusals are counted together.
-const A_WHILE: Duration = Duration::from_millis(2_500);
+/// Longer than the window in which denials are aggregated.
+const AGGREGATION_WAIT: Duration = Duration::from_millis(2_500);
 const FLOWS: u16 = 10_000;
 
-/// As the program has rules.
-fn number(rule: u128) -> Option<u64> {
+/// Returns the number by which the program identifies a rule.
+fn rule_number(rule: u128) -> Option<u64> {
     Some(Uuid::from_u128(rule).as_u64_pair().1)
 }
 
-fn of_port(records: &[Record], interface: u32) -> Vec<&Record> {
+fn records_for(records: &[Record], interface: u32) -> Vec<&Record> {
     records.iter().filter(|record| record.interface == interface).collect()
 }
 
 #[test]
 #[ignore = "needs root"]
-fn program_and_crate_have_the_same_steps_and_events() {
-    assert_eq!(names("decision"), ["sender", "receiver", "known_flow", "let_out", "let_in", "decisions"]);
+fn decisions_and_events_match_c_enums() {
+    assert_eq!(
+        c_enum_variants("decision"),
+        ["sender", "receiver", "known_flow", "let_out", "let_in", "decisions"]
+    );
     let layout = include_str!("../../bpf/layout.h");
     assert!(layout.contains("enum event { BEGAN, ENDED, REFUSED };"));
 }
 
 #[test]
 #[ignore = "needs root"]
-fn each_flow_is_written_down_at_both_of_its_ends() {
-    let mut machine = settled();
+fn flow_is_logged_at_both_ports() {
+    let mut node = configured_node();
     for source in 0..FLOWS {
         let frame = frame(&packet("10.0.1.10", "10.0.1.11", tcp(source, 80)));
-        assert_eq!(machine.send(ANNS, &frame).0, Fate::Delivered(BENS, 1));
+        assert_eq!(node.send(ANN_INTERFACE, &frame).0, Outcome::Delivered(BEN_INTERFACE, 1));
     }
-    let (records, lost) = (machine.records(), machine.lost());
+    let records = node.records();
+    let lost = node.lost();
     assert_eq!((records.len(), lost), (2 * usize::from(FLOWS), 0));
-    for (interface, is_sent, rule) in [(ANNS, true, 200), (BENS, false, 201)] {
-        let own = of_port(&records, interface);
-        assert_eq!(own.len(), usize::from(FLOWS));
-        let is_right = |record: &&Record| {
-            let (mine, other) = (record.sent.packets, record.received.packets);
+    for (interface, is_sent, rule) in [(ANN_INTERFACE, true, 200), (BEN_INTERFACE, false, 201)] {
+        let port_records = records_for(&records, interface);
+        assert_eq!(port_records.len(), usize::from(FLOWS));
+        let is_expected = |record: &&Record| {
+            let sent = record.sent.packets;
+            let received = record.received.packets;
             record.event == Event::Began
                 && record.is_sent == is_sent
-                && record.rule == number(rule)
-                && (mine, other) == (u64::from(is_sent), u64::from(!is_sent))
+                && record.rule == rule_number(rule)
+                && (sent, received) == (u64::from(is_sent), u64::from(!is_sent))
         };
-        assert!(own.iter().all(is_right), "{:?}", own[0]);
+        assert!(port_records.iter().all(is_expected), "{:?}", port_records[0]);
     }
 }
 
 #[test]
 #[ignore = "needs root"]
-fn next_connection_with_the_same_ports_is_another_flow() {
-    let mut machine = settled();
+fn reused_ports_start_new_flow() {
+    let mut node = configured_node();
     for flags in [2, 4, 2] {
         let payload = Payload::Tcp { from: 5_000, to: 80, flags };
-        machine.send(ANNS, &frame(&packet("10.0.1.10", "10.0.1.11", payload)));
+        node.send(ANN_INTERFACE, &frame(&packet("10.0.1.10", "10.0.1.11", payload)));
     }
-    let records = machine.records();
-    let events: Vec<_> = of_port(&records, ANNS).into_iter().map(|record| record.event).collect();
+    let records = node.records();
+    let events: Vec<_> =
+        records_for(&records, ANN_INTERFACE).into_iter().map(|record| record.event).collect();
     assert_eq!(events, [Event::Began, Event::Ended, Event::Began]);
-    let own = of_port(&records, ANNS);
-    assert_eq!((own[0].began, own[1].sent.packets), (own[1].began, 2));
-    assert!(own[1].began < own[2].began);
+    let port_records = records_for(&records, ANN_INTERFACE);
+    assert_eq!((port_records[0].began, port_records[1].sent.packets), (port_records[1].began, 2));
+    assert!(port_records[1].began < port_records[2].began);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn flood_that_is_refused_is_one_record() {
-    let mut machine = settled();
+fn denied_flood_is_aggregated() {
+    let mut node = configured_node();
     let udp = |from| frame(&packet("10.0.1.10", "10.0.1.11", Payload::Udp { from, to: 53 }));
-    (1_000..2_000).for_each(|source| drop(machine.send(ANNS, &udp(source))));
-    sleep(A_WHILE);
-    let records = machine.records();
-    let refused = of_port(&records, BENS);
+    (1_000..2_000).for_each(|source| drop(node.send(ANN_INTERFACE, &udp(source))));
+    sleep(AGGREGATION_WAIT);
+    let records = node.records();
+    let refused = records_for(&records, BEN_INTERFACE);
     assert!(refused.iter().all(|record| record.event == Event::Refused(Reason::RefusedIn)), "{refused:?}");
-    // A second may have ended meanwhile.
+    // The flood may span two one-second windows.
     assert!(refused.len() <= 2, "{refused:?}");
     assert_eq!(refused.iter().map(|record| record.received.packets).sum::<u64>(), 1_000);
 }
 
 #[test]
 #[ignore = "needs root"]
-fn network_without_records_has_none() {
-    let mut machine = settled();
-    let mut town = town();
-    Arc::make_mut(town.networks.get_mut(&1).unwrap()).is_unrecorded = true;
-    machine.apply(&town, here(), &[]);
-    machine.send(ANNS, &frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80))));
-    machine.send(ANNS, &frame(&packet("10.0.1.10", "10.0.1.99", tcp(5_000, 80))));
-    sleep(A_WHILE);
-    assert!(machine.records().is_empty());
+fn disabled_flow_log_records_nothing() {
+    let mut node = configured_node();
+    let mut fabric = topology();
+    Arc::make_mut(fabric.networks.get_mut(&1).unwrap()).is_unrecorded = true;
+    node.apply(&fabric, local_state(), &[]);
+    node.send(ANN_INTERFACE, &frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80))));
+    node.send(ANN_INTERFACE, &frame(&packet("10.0.1.10", "10.0.1.99", tcp(5_000, 80))));
+    sleep(AGGREGATION_WAIT);
+    assert!(node.records().is_empty());
 }
 
 #[test]
 #[ignore = "needs root"]
-fn trial_says_what_is_decided_and_changes_nothing() {
-    let mut machine = settled();
-    let other = ip("192.0.2.2");
-    machine.apply(&town(), here(), &[other]);
-    let decisions = |trial: &TestRun| trial.steps.iter().map(|step| step.decision).collect::<Vec<_>>();
-    let there = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
-    let trial = machine.try_out(ANNS, &there);
-    assert_eq!(trial.fate, crate::Disposition::Delivered(BENS));
-    let all = [Decision::Sender, Decision::Receiver, Decision::LetOut, Decision::LetIn];
-    assert_eq!(decisions(&trial), all);
-    assert_eq!([2, 3].map(|step| trial.steps[step].rule), [200, 201].map(number));
-    assert_eq!(trial.steps[1].ends, (ip("10.0.1.10"), ip("10.0.1.11")));
+fn simulation_reports_decisions_without_side_effects() {
+    let mut node = configured_node();
+    let peer = ip("192.0.2.2");
+    node.apply(&topology(), local_state(), &[peer]);
+    let decisions = |run: &TestRun| run.steps.iter().map(|step| step.decision).collect::<Vec<_>>();
+    let request = frame(&packet("10.0.1.10", "10.0.1.11", tcp(5_000, 80)));
+    let run = node.try_sent(ANN_INTERFACE, &request);
+    assert_eq!(run.fate, crate::Disposition::Delivered(BEN_INTERFACE));
+    let expected = [Decision::Sender, Decision::Receiver, Decision::LetOut, Decision::LetIn];
+    assert_eq!(decisions(&run), expected);
+    assert_eq!([2, 3].map(|step| run.steps[step].rule), [200, 201].map(rule_number));
+    assert_eq!(run.steps[1].ends, (ip("10.0.1.10"), ip("10.0.1.11")));
 
     let refused = frame(&packet("10.0.1.10", "10.0.1.11", Payload::Udp { from: 5_000, to: 53 }));
-    let trial = machine.try_out(ANNS, &refused);
-    assert_eq!((trial.fate, trial.steps.len()), (crate::Disposition::Dropped(Reason::RefusedIn), 3));
-    // Outside, Ben has a port of the address that everybody shares, and gets none for a trial.
-    let outside = frame(&packet("10.0.1.11", STRANGER, tcp(5_000, 443)));
-    let trial = machine.try_out(BENS, &outside);
-    assert_eq!((trial.fate, frames::read(&trial.frame).0), (crate::Disposition::Released, ip(SHARED)));
-    let trial = machine.try_in(other, 1, &frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80))));
-    assert_eq!(trial.fate, crate::Disposition::Delivered(BENS));
-    assert_eq!(decisions(&trial), [Decision::Receiver, Decision::LetIn]);
+    let run = node.try_sent(ANN_INTERFACE, &refused);
+    assert_eq!((run.fate, run.steps.len()), (crate::Disposition::Dropped(Reason::RefusedIn), 3));
+    // Ben's external traffic uses SNAT, but a simulation allocates no port.
+    let outbound = frame(&packet("10.0.1.11", EXTERNAL_HOST, tcp(5_000, 443)));
+    let run = node.try_sent(BEN_INTERFACE, &outbound);
+    assert_eq!((run.fate, frames::verify(&run.frame).0), (crate::Disposition::Released, ip(SNAT_IP)));
+    let run = node.try_received(peer, 1, &frame(&packet("10.0.1.12", "10.0.1.11", tcp(5_000, 80))));
+    assert_eq!(run.fate, crate::Disposition::Delivered(BEN_INTERFACE));
+    assert_eq!(decisions(&run), [Decision::Receiver, Decision::LetIn]);
 
-    sleep(A_WHILE);
-    assert_eq!((machine.flows(), machine.records().len(), machine.dropped(Reason::RefusedIn)), (0, 0, 0));
-    // What is there already is said, and stays as it is.
-    machine.send(ANNS, &there);
-    assert!(decisions(&machine.try_out(ANNS, &there)).contains(&Decision::KnownFlow));
-    assert_eq!((machine.flows(), machine.records().len()), (2, 2));
+    sleep(AGGREGATION_WAIT);
+    assert_eq!((node.flows(), node.records().len(), node.dropped(Reason::RefusedIn)), (0, 0, 0));
+    // A simulation reports an existing flow and leaves it unchanged.
+    node.send(ANN_INTERFACE, &request);
+    assert!(decisions(&node.try_sent(ANN_INTERFACE, &request)).contains(&Decision::KnownFlow));
+    assert_eq!((node.flows(), node.records().len()), (2, 2));
 }
