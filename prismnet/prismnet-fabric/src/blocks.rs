@@ -1,54 +1,58 @@
 //! Allocates blocks of NAT ports to the nodes that share an external address.
 //!
-//! An answer to such an address may come to any of them, and the port says to whom it belongs. All machines find the same by themselves, since they
-//! take turns (as in Google's Maglev): each one takes the next block that it likes best. So all have equally many, and who comes or goes changes little
-//! for the others.
+//! A reply to that address may arrive at any node, and its destination port identifies the owner. Every node
+//! computes the same allocation independently, as in Google's Maglev: the nodes take turns claiming their
+//! most preferred free block. Shares are therefore equal, and adding or removing a node moves few of the
+//! other nodes' blocks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
 };
 
-use crate::{rows::Block, sets::Seal};
+use crate::{rows::Block, sets::IdHasher};
 
-/// Of 64 ports each.
+/// The number of blocks. Each has 64 ports.
 const BLOCKS: u32 = 1_024;
-/// Those below have ports that are not given out to anybody who does not send from them.
-const FIRST: u32 = 16;
+/// Lower blocks hold the privileged ports, which are assigned only to guests that send from them.
+const FIRST_UNPRIVILEGED: u32 = 16;
 
-/// What others give out, as a machine sees them: [`crate::rows::Rows::blocks`].
-pub fn blocks(own: IpAddr, others: &BTreeSet<IpAddr>) -> BTreeMap<u32, Block> {
-    let owners = owners(others.iter().copied().chain([own]).collect());
-    let ours = owners.iter().filter(|(block, machine)| **block >= FIRST && **machine == own);
-    let ours: Vec<u32> = ours.map(|(block, _)| *block).collect();
-    let mut turns = ours.iter().copied().cycle();
-    let theirs = owners.into_iter().filter(|(_, machine)| *machine != own);
-    theirs.map(|(block, machine)| (block, Block { machine, instead: turns.next().unwrap_or(0) })).collect()
+/// Returns the blocks owned by nodes other than `local`, for [`crate::rows::Rows::blocks`].
+pub fn blocks(local: IpAddr, peers: &BTreeSet<IpAddr>) -> BTreeMap<u32, Block> {
+    let owners = owners(peers.iter().copied().chain([local]).collect());
+    let local_blocks = owners.iter().filter(|(block, node)| **block >= FIRST_UNPRIVILEGED && **node == local);
+    let local_blocks: Vec<u32> = local_blocks.map(|(block, _)| *block).collect();
+    let mut fallbacks = local_blocks.iter().copied().cycle();
+    let remote_blocks = owners.into_iter().filter(|(_, node)| *node != local);
+    remote_blocks
+        .map(|(block, node)| (block, Block { machine: node, instead: fallbacks.next().unwrap_or(0) }))
+        .collect()
 }
 
-fn owners(machines: BTreeSet<IpAddr>) -> BTreeMap<u32, IpAddr> {
-    let mut wishes: Vec<_> = machines.into_iter().map(|machine| (machine, order(machine))).collect();
+fn owners(nodes: BTreeSet<IpAddr>) -> BTreeMap<u32, IpAddr> {
+    let mut preferences: Vec<_> = nodes.into_iter().map(|node| (node, preference_order(node))).collect();
     let mut owners = BTreeMap::new();
-    while !wishes.is_empty() {
-        for (machine, wishes) in &mut wishes {
-            let Some(block) = wishes.find(|block| !owners.contains_key(block)) else { return owners };
-            owners.insert(block, *machine);
+    while !preferences.is_empty() {
+        for (node, preferences) in &mut preferences {
+            let Some(block) = preferences.find(|block| !owners.contains_key(block)) else { return owners };
+            owners.insert(block, *node);
         }
     }
     owners
 }
 
-/// All blocks, in an order of the machine's own.
-fn order(machine: IpAddr) -> impl Iterator<Item = u32> {
-    let mut seal = Seal::new(b"host");
-    let address = match machine {
+/// Returns a node's permutation of all blocks.
+fn preference_order(node: IpAddr) -> impl Iterator<Item = u32> {
+    let mut hasher = IdHasher::new(b"host");
+    let address = match node {
         IpAddr::V4(address) => address.to_ipv6_mapped(),
         IpAddr::V6(address) => address,
     };
-    seal.add(&address.octets());
-    let [a, b, c, d, ..] = seal.number().to_be_bytes();
-    let (first, step) = (u32::from_be_bytes([0, 0, a, b]), u32::from_be_bytes([0, 0, c, d]));
-    // An odd step comes to each of them, as their number is a power of 2.
+    hasher.update(&address.octets());
+    let [a, b, c, d, ..] = hasher.finish().to_be_bytes();
+    let first = u32::from_be_bytes([0, 0, a, b]);
+    let step = u32::from_be_bytes([0, 0, c, d]);
+    // An odd step visits every block, because their number is a power of 2.
     (0..BLOCKS).map(move |turn| (first + turn * (step | 1)) % BLOCKS)
 }
 
@@ -58,22 +62,27 @@ mod tests {
 
     use super::*;
 
-    fn machines(count: u8) -> BTreeSet<IpAddr> {
+    fn nodes(count: u8) -> BTreeSet<IpAddr> {
         (1..=count).map(|host| Ipv4Addr::new(192, 0, 2, host).into()).collect()
     }
 
     #[test]
-    fn machines_agree_and_have_equally_many() {
-        let all = machines(10);
+    fn nodes_agree_on_equal_shares() {
+        let all = nodes(10);
         let mut owners = BTreeMap::new();
-        for own in &all {
-            let others = &all - &BTreeSet::from([*own]);
-            let theirs = blocks(*own, &others);
-            assert!([102, 103].contains(&(1_024 - theirs.len())), "{own} has {}", theirs.len());
+        for local in &all {
+            let peers = &all - &BTreeSet::from([*local]);
+            let remote_blocks = blocks(*local, &peers);
             assert!(
-                theirs.values().all(|block| block.instead >= FIRST && !theirs.contains_key(&block.instead))
+                [102, 103].contains(&(1_024 - remote_blocks.len())),
+                "{local} has {}",
+                remote_blocks.len()
             );
-            for (number, block) in theirs {
+            assert!(
+                remote_blocks.values().all(|block| block.instead >= FIRST_UNPRIVILEGED
+                    && !remote_blocks.contains_key(&block.instead))
+            );
+            for (number, block) in remote_blocks {
                 assert_eq!(*owners.entry(number).or_insert(block.machine), block.machine);
             }
         }
@@ -82,11 +91,12 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_changes_little_for_the_others() {
-        let (before, after) = (owners(machines(20)), owners(machines(19)));
-        let kept = before.iter().filter(|(block, machine)| after[*block] == **machine).count();
-        assert!(kept > 800, "{kept} of 1,024 blocks stay where they were");
-        // Programs of all versions must agree, or answers would go astray.
+    fn removing_node_moves_few_blocks() {
+        let before = owners(nodes(20));
+        let after = owners(nodes(19));
+        let unmoved = before.iter().filter(|(block, node)| after[*block] == **node).count();
+        assert!(unmoved > 800, "{unmoved} of 1,024 blocks kept their owner");
+        // The allocation must be the same in all versions, or replies would reach the wrong node.
         assert_eq!(after[&500], IpAddr::from([192, 0, 2, 2]));
     }
 }

@@ -1,4 +1,4 @@
-//! Networks and security groups as rows of the kernel's tables.
+//! Compiles networks and security groups into rows of the kernel's tables.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,20 +12,22 @@ use uuid::Uuid;
 use crate::{
     Device, Fabric, Float, Hop, LocalState, Mac, Network, Port, Vni,
     lists::Lists,
-    rows::{self, Endpoint, Rows, SetNumber, Site, Way},
+    rows::{self, Endpoint, NextHop, Rows, SetNumber, Site},
     sets::set_number,
 };
 
 impl Fabric {
-    /// What a set of security groups allows: the rows of [`rows::Part::Set`]. `sets`: all sets of groups that any port is in.
+    /// Compiles a set of security groups into the rows of [`rows::Part::Set`]. `sets` lists every set of
+    /// groups that any port uses.
     ///
-    /// Ports come and go without changing them. A prefix has all that wider ones allow, so a narrow one costs as many services as all rules that
-    /// cover it.
+    /// Adding or removing ports does not change these rows. A prefix inherits everything that wider prefixes
+    /// allow, so it needs service rows for all rules that cover it.
     pub fn set_rows(&self, set: &BTreeSet<Uuid>, sets: &BTreeSet<BTreeSet<Uuid>>) -> Rows {
         self.bounded_set_rows(set, sets, usize::MAX).unwrap_or_default()
     }
 
-    /// Like [`Self::set_rows`], but returns `None` as soon as the rules expand to more than `entries_max` entries.
+    /// Like [`Self::set_rows`], but returns `None` as soon as the rules expand to more than `entries_max`
+    /// entries.
     pub fn bounded_set_rows(
         &self,
         set: &BTreeSet<Uuid>,
@@ -35,32 +37,34 @@ impl Fabric {
         let groups = set.iter().filter_map(|id| self.groups.get(id));
         let rules = groups.flat_map(|group| &group.rules).collect();
         let mut lists = Lists::new(set_number(Some(set)), rules, entries_max);
-        let (remotes, peers) = (lists.remotes(), lists.peers(sets));
+        let remotes = lists.remotes();
+        let peers = lists.peers(sets);
         lists.is_complete().then(|| Rows { services: lists.services(), remotes, peers, ..Rows::default() })
     }
 
-    /// All that a machine knows of a network: its own rows, and those of its ports.
-    pub fn network_rows(&self, vni: Vni, here: &LocalState) -> Rows {
+    /// Returns all of a node's rows for a network, including those of its ports.
+    pub fn network_rows(&self, vni: Vni, local: &LocalState) -> Rows {
         let Some(network) = self.networks.get(&vni) else { return Rows::default() };
-        let mut all = network.own_rows(vni, here);
-        for some in network.ports.sheets() {
-            let Rows { endpoints, sources, ports, .. } = network.port_rows(vni, some, here);
-            all.endpoints.extend(endpoints);
-            all.sources.extend(sources);
-            all.ports.extend(ports);
+        let mut combined = network.own_rows(vni, local);
+        for chunk in network.ports.chunks() {
+            let Rows { endpoints, sources, ports, .. } = network.port_rows(vni, chunk, local);
+            combined.endpoints.extend(endpoints);
+            combined.sources.extend(sources);
+            combined.ports.extend(ports);
         }
-        all
+        combined
     }
 }
 
 impl Network {
-    /// A network without its ports, as a machine knows it: the rows of [`rows::Part::Network`]. One that is disabled has none.
-    pub fn own_rows(&self, vni: Vni, here: &LocalState) -> Rows {
+    /// Returns a node's rows for [`rows::Part::Network`], which exclude the ports. A disabled network has no
+    /// rows.
+    pub fn own_rows(&self, vni: Vni, local: &LocalState) -> Rows {
         if !self.is_enabled {
             return Rows::default();
         }
-        let site = Site { mtu: self.mtu, interface: here.outsides.get(&vni).copied() };
-        let routes = self.routes.iter().map(|(prefix, hop)| ((vni, prefix.trunc()), Way::from(*hop)));
+        let site = Site { mtu: self.mtu, interface: local.outsides.get(&vni).copied() };
+        let routes = self.routes.iter().map(|(prefix, hop)| ((vni, prefix.trunc()), NextHop::from(*hop)));
         let gateways = self.gateways.iter().map(|address| (*address, Endpoint::Gateway));
         let floats = self.floats.iter().map(|(address, float)| (*address, Endpoint::from(*float)));
         let endpoints = gateways.chain(floats).map(|(address, endpoint)| ((vni, address), endpoint));
@@ -72,57 +76,59 @@ impl Network {
         }
     }
 
-    /// Some ports of the network, as a machine knows them: the rows of [`rows::Part::Ports`]. Those of a network that is disabled have none.
+    /// Returns a node's rows for one chunk of ports ([`rows::Part::Ports`]). A disabled network has no rows.
     ///
-    /// A port that is plugged in here is in `here`, whatever its record says.
-    pub fn port_rows(&self, vni: Vni, some: &[(Uuid, Arc<Port>)], here: &LocalState) -> Rows {
-        let (mut known, mut sets) = (Rows::default(), BTreeMap::new());
-        for (id, port) in some.iter().filter(|(_, port)| self.is_enabled && port.is_enabled) {
+    /// A port counts as locally attached if it is in `local`, regardless of its record.
+    pub fn port_rows(&self, vni: Vni, chunk: &[(Uuid, Arc<Port>)], local: &LocalState) -> Rows {
+        let mut output = Rows::default();
+        let mut sets = BTreeMap::new();
+        for (id, port) in chunk.iter().filter(|(_, port)| self.is_enabled && port.is_enabled) {
             let groups = port.groups.as_ref();
             let set = *sets.entry(groups).or_insert_with(|| set_number(groups));
-            let device = here.devices.get(id);
+            let device = local.devices.get(id);
             if let Some(endpoint) = endpoint(port, set, device) {
-                known.endpoints.extend(port.addresses.iter().map(|address| ((vni, *address), endpoint)));
+                output.endpoints.extend(port.addresses.iter().map(|address| ((vni, *address), endpoint)));
             }
             if let Some(Device { interface, .. }) = device {
-                let (row, others) = own(vni, port, set);
-                known.ports.insert(*interface, rows::Port { is_unrecorded: self.is_unrecorded, ..row });
-                let others = others.into_iter().map(|(prefix, mac)| ((*interface, prefix, mac), ()));
-                known.sources.extend(others);
+                let (row, extra_sources) = local_port_row(vni, port, set);
+                output.ports.insert(*interface, rows::Port { is_unrecorded: self.is_unrecorded, ..row });
+                let extra_sources =
+                    extra_sources.into_iter().map(|(prefix, mac)| ((*interface, prefix, mac), ()));
+                output.sources.extend(extra_sources);
             }
         }
-        known
+        output
     }
 }
 
-/// Where the others find a port; `None`: it is plugged in nowhere.
+/// Returns a port's location, or `None` if it is not attached anywhere.
 fn endpoint(port: &Port, set: SetNumber, device: Option<&Device>) -> Option<Endpoint> {
     let mac = port.mac;
     match device {
         Some(&Device { interface, is_namespace }) => {
             Some(Endpoint::Here { interface, mac, set, is_namespace })
         }
-        None => port.machine.map(|machine| Endpoint::There { machine, mac, set }),
+        None => port.machine.map(|node| Endpoint::There { machine: node, mac, set }),
     }
 }
 
-/// The row of a port that is plugged in here, and what it may send from besides.
-fn own(network: Vni, port: &Port, set: SetNumber) -> (rows::Port, Vec<(IpNet, Option<Mac>)>) {
+/// Returns the row of a locally attached port and its additional allowed sources.
+fn local_port_row(network: Vni, port: &Port, set: SetNumber) -> (rows::Port, Vec<(IpNet, Option<Mac>)>) {
     let mut row = rows::Port { network, mac: port.mac, set, ipv4: None, ipv6: None, is_unrecorded: false };
-    let mut others = Vec::new();
+    let mut extra_sources = Vec::new();
     for address in &port.addresses {
         match address {
             IpAddr::V4(address) if row.ipv4.is_none() => row.ipv4 = Some(*address),
             IpAddr::V6(address) if row.ipv6.is_none() => row.ipv6 = Some(*address),
-            other => others.push((IpNet::from(*other), None)),
+            other => extra_sources.push((IpNet::from(*other), None)),
         }
     }
     let pairs = port.pairs.iter();
-    others.extend(pairs.map(|(prefix, mac)| (prefix.trunc(), mac.filter(|mac| *mac != port.mac))));
-    (row, others)
+    extra_sources.extend(pairs.map(|(prefix, mac)| (prefix.trunc(), mac.filter(|mac| *mac != port.mac))));
+    (row, extra_sources)
 }
 
-impl From<Hop> for Way {
+impl From<Hop> for NextHop {
     fn from(hop: Hop) -> Self {
         match hop {
             Hop::Network(network) => Self::Network(network),

@@ -1,8 +1,10 @@
-//! PrismNET's network model: packet processing, and the tables by which the kernel does the same. Pure.
+//! PrismNET's network model: reference packet processing, and the tables with which the kernel implements it.
+//! Pure.
 //!
-//! [`Fabric`] is what is wanted, without machines and tables. [`Fabric::judge`] decides by it what becomes of a packet.
-//! [`Fabric::network_rows`] and [`Fabric::set_rows`] make of it what the kernel's program looks up. Neither knows of the other, so that tests can
-//! hold one against the other, and both against the program.
+//! [`Fabric`] is the desired state, independent of nodes and tables. [`Fabric::judge`] evaluates a packet
+//! against it. [`Fabric::network_rows`] and [`Fabric::set_rows`] compile it into the rows that the eBPF
+//! program looks up. Evaluation and compilation are independent, so tests can compare them with each other
+//! and with the program.
 #![forbid(unsafe_code)]
 
 mod addresses;

@@ -8,27 +8,28 @@ use uuid::Uuid;
 use crate::{
     Direction, Family, Remote, Rule,
     rows::{self, ListNumber, Peer, RuleNumber, Service, SetNumber},
-    sets::{Seal, set_number},
-    spans::spans,
+    sets::{IdHasher, set_number},
+    spans::port_prefixes,
 };
 
-/// The list that allows nothing. It has no rows.
-const NOTHING: usize = 0;
+/// The index of the empty list, which allows nothing and has no rows.
+const EMPTY_LIST: usize = 0;
 
-/// All that others may send to the ports of a set of groups, or get from them.
+/// Builds the lists of allowed ingress and egress traffic for one set of security groups.
 #[derive(Debug)]
 pub(crate) struct Lists<'a> {
     set: SetNumber,
-    /// In the order of their ids.
+    /// Sorted by ID.
     rules: Vec<&'a Rule>,
     lists: Vec<List>,
-    /// What a list and more rules give together. Ten thousand addresses for which the same rules count have one list, which is made once.
+    /// Memoizes [`Lists::union`], so that all addresses that match the same rules share one list, computed
+    /// once.
     unions: HashMap<(usize, Vec<usize>), usize>,
     /// How many more entries may be computed; `None` after the limit was exceeded.
     remaining: Option<usize>,
 }
 
-/// Rules that count for the same others, by their places in [`Lists::rules`].
+/// The rules that apply to one remote, as indexes into [`Lists::rules`].
 #[derive(Debug)]
 struct List {
     number: ListNumber,
@@ -38,8 +39,8 @@ struct List {
 impl<'a> Lists<'a> {
     pub(crate) fn new(set: SetNumber, mut rules: Vec<&'a Rule>, entries_max: usize) -> Self {
         rules.sort_by_key(|rule| rule.id);
-        let nothing = List { number: 0, rules: Vec::new() };
-        Self { set, rules, lists: vec![nothing], unions: HashMap::new(), remaining: Some(entries_max) }
+        let empty = List { number: 0, rules: Vec::new() };
+        Self { set, rules, lists: vec![empty], unions: HashMap::new(), remaining: Some(entries_max) }
     }
 
     /// Whether the lists are within their limit. If not, they are incomplete.
@@ -47,18 +48,22 @@ impl<'a> Lists<'a> {
         self.remaining.is_some()
     }
 
-    /// Who may do something by address.
+    /// Compiles the rules whose remote is an address prefix.
     pub(crate) fn remotes(&mut self) -> BTreeMap<rows::Remote, ListNumber> {
         let mut prefixes = self.prefixes();
         prefixes.sort_unstable();
-        // What a prefix covers comes right after it. Here are those that cover the present one, the widest first, with their lists.
+        // Sorting puts each prefix directly before those that it contains. This stack holds the prefixes that
+        // contain the current one, widest first, with their lists.
         let mut covering: Vec<(Direction, IpNet, usize)> = Vec::new();
         let mut remotes = Vec::new();
-        for same in prefixes.chunk_by(|one, next| (one.0, one.1) == (next.0, next.1)) {
-            let (direction, prefix, _) = same[0];
-            while covering.pop_if(|(way, wide, _)| *way != direction || !wide.contains(&prefix)).is_some() {}
-            let wider = covering.last().map_or(NOTHING, |(_, _, list)| *list);
-            let list = self.union(wider, same.iter().map(|(_, _, rule)| *rule).collect());
+        for same_prefix in prefixes.chunk_by(|previous, next| (previous.0, previous.1) == (next.0, next.1)) {
+            let (direction, prefix, _) = same_prefix[0];
+            while covering
+                .pop_if(|(wide_direction, wide, _)| *wide_direction != direction || !wide.contains(&prefix))
+                .is_some()
+            {}
+            let wider = covering.last().map_or(EMPTY_LIST, |(_, _, list)| *list);
+            let list = self.union(wider, same_prefix.iter().map(|(_, _, rule)| *rule).collect());
             if list != wider {
                 remotes.push((rows::Remote { set: self.set, direction, prefix }, self.lists[list].number));
             }
@@ -67,23 +72,23 @@ impl<'a> Lists<'a> {
         remotes.into_iter().collect()
     }
 
-    /// Which other sets of groups may do something.
+    /// Compiles the rules whose remote is a security group, for each of `sets`.
     pub(crate) fn peers(&mut self, sets: &BTreeSet<BTreeSet<Uuid>>) -> BTreeMap<Peer, ListNumber> {
         let mut by_group: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
-        for (place, rule) in self.rules.iter().enumerate() {
+        for (index, rule) in self.rules.iter().enumerate() {
             if let Remote::Group(group) = rule.remote {
-                by_group.entry(group).or_default().push(place);
+                by_group.entry(group).or_default().push(index);
             }
         }
         let mut peers = BTreeMap::new();
         for other in sets {
             let mut allowed: BTreeMap<(Direction, Family), Vec<usize>> = BTreeMap::new();
-            for place in other.iter().filter_map(|group| by_group.get(group)).flatten() {
-                let rule = self.rules[*place];
-                allowed.entry((rule.direction, rule.family)).or_default().push(*place);
+            for index in other.iter().filter_map(|group| by_group.get(group)).flatten() {
+                let rule = self.rules[*index];
+                allowed.entry((rule.direction, rule.family)).or_default().push(*index);
             }
             for ((direction, family), rules) in allowed {
-                let list = self.union(NOTHING, rules);
+                let list = self.union(EMPTY_LIST, rules);
                 let peer = Peer { set: self.set, direction, family, other: set_number(Some(other)) };
                 peers.insert(peer, self.lists[list].number);
             }
@@ -91,67 +96,68 @@ impl<'a> Lists<'a> {
         peers
     }
 
-    /// What is in the lists that were made so far.
+    /// Returns the service rows of all lists built so far.
     pub(crate) fn services(&self) -> BTreeMap<Service, RuleNumber> {
         let mut services = Vec::new();
         for list in &self.lists {
-            // Of rules that allow the same, the last one here gets the row.
-            for place in list.rules.iter().rev() {
-                let Rule { id, protocol, ports, .. } = self.rules[*place];
+            // Iterate in reverse, so that among equivalent rules the one with the lowest ID gets the row.
+            for index in list.rules.iter().rev() {
+                let Rule { id, protocol, ports, .. } = self.rules[*index];
                 if protocol.is_none() && *ports != (0..=u16::MAX) {
                     continue;
                 }
                 let row = |(port, bits)| Service { list: list.number, protocol: *protocol, port, bits };
-                services.extend(spans(ports).map(|span| (row(span), id.as_u64_pair().1)));
+                services.extend(port_prefixes(ports).map(|span| (row(span), id.as_u64_pair().1)));
             }
         }
         services.into_iter().collect()
     }
 
-    /// The rules for addresses, with each of their prefixes.
+    /// Returns the direction, prefix and rule index for each prefix of each rule.
     fn prefixes(&self) -> Vec<(Direction, IpNet, usize)> {
-        let mut found = Vec::new();
-        for (place, rule) in self.rules.iter().enumerate() {
+        let mut entries = Vec::new();
+        for (index, rule) in self.rules.iter().enumerate() {
             let Remote::Prefixes(prefixes) = &rule.remote else { continue };
-            let own = prefixes.iter().filter(|prefix| Family::of(prefix.addr()) == rule.family);
-            found.extend(own.map(|prefix| (rule.direction, prefix.trunc(), place)));
+            let same_family = prefixes.iter().filter(|prefix| Family::of(prefix.addr()) == rule.family);
+            entries.extend(same_family.map(|prefix| (rule.direction, prefix.trunc(), index)));
         }
-        found
+        entries
     }
 
-    /// The list that allows what another one and more rules allow.
-    fn union(&mut self, list: usize, more: Vec<usize>) -> usize {
+    /// Returns the index of the list that combines `list` with `extra_rules`, creating it if needed.
+    fn union(&mut self, list: usize, extra_rules: Vec<usize>) -> usize {
         if !self.is_complete() {
-            return NOTHING;
+            return EMPTY_LIST;
         }
-        let parts = (list, more);
-        if let Some(union) = self.unions.get(&parts) {
+        let key = (list, extra_rules);
+        if let Some(union) = self.unions.get(&key) {
             return *union;
         }
-        let before = &self.lists[list].rules;
-        let mut rules = [before.as_slice(), &parts.1].concat();
+        let base_rules = &self.lists[list].rules;
+        let mut rules = [base_rules.as_slice(), &key.1].concat();
         rules.sort_unstable();
         rules.dedup();
-        let entries = rules.iter().map(|index| spans(&self.rules[*index].ports).count()).sum();
+        let entries = rules.iter().map(|index| port_prefixes(&self.rules[*index].ports).count()).sum();
         self.remaining = self.remaining.and_then(|remaining| remaining.checked_sub(entries));
-        let union = if rules.len() == before.len() { list } else { self.lists.len() };
+        let union = if rules.len() == base_rules.len() { list } else { self.lists.len() };
         if union != list {
             self.lists.push(List { number: self.number(&rules), rules });
         }
-        self.unions.insert(parts, union);
+        self.unions.insert(key, union);
         union
     }
 
-    /// No other set has the same number, as rows of two sets come and go at different times.
+    /// Derives a list's number from its rules and its set. Sets must not share lists, because their rows are
+    /// added and removed independently.
     fn number(&self, rules: &[usize]) -> ListNumber {
-        let mut seal = Seal::new(b"list");
-        seal.add(&self.set.to_be_bytes());
-        for place in rules {
-            let Rule { id, protocol, ports, .. } = self.rules[*place];
-            seal.add(id.as_bytes());
-            seal.add(&[u8::from(protocol.is_some()), protocol.unwrap_or(0)]);
-            seal.add(&[ports.start().to_be_bytes(), ports.end().to_be_bytes()].concat());
+        let mut hasher = IdHasher::new(b"list");
+        hasher.update(&self.set.to_be_bytes());
+        for index in rules {
+            let Rule { id, protocol, ports, .. } = self.rules[*index];
+            hasher.update(id.as_bytes());
+            hasher.update(&[u8::from(protocol.is_some()), protocol.unwrap_or(0)]);
+            hasher.update(&[ports.start().to_be_bytes(), ports.end().to_be_bytes()].concat());
         }
-        seal.number()
+        hasher.finish()
     }
 }

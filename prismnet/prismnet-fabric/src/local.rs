@@ -6,20 +6,20 @@ use uuid::Uuid;
 
 use crate::Vni;
 
-/// What is at a machine.
+/// The interfaces that exist on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LocalState {
-    /// Ports that are plugged in here, by their ids.
+    /// The devices of locally attached ports, by port ID.
     pub devices: BTreeMap<Uuid, Device>,
-    /// The interfaces by which external and physical networks are reached.
+    /// The uplink interface index of each external or physical network.
     pub outsides: BTreeMap<Vni, u32>,
 }
 
-/// What a port is plugged into.
+/// The device to which a port is attached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Device {
-    /// The machine's end.
+    /// The index of the host-side interface.
     pub interface: u32,
-    /// The other end is an interface in a network namespace, and not a virtual machine's.
+    /// Whether the guest is a network namespace rather than a virtual machine.
     pub is_namespace: bool,
 }

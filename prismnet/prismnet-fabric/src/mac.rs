@@ -1,26 +1,27 @@
-//! Addresses on Ethernet.
+//! MAC addresses.
 
 use std::{fmt, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-/// An address on Ethernet, such as `0a:50:4e:12:34:56`.
+/// A MAC address, such as `0a:50:4e:12:34:56`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Mac(pub [u8; 6]);
 
-/// A text that is none.
+/// The error for a string that is not a MAC address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected a MAC address, such as 0a:50:4e:12:34:56")]
 pub struct NoMac;
 
 impl Mac {
-    /// What everybody in a network sends to: whoever it is for, the network takes it on.
+    /// The network's own address. Guests send all frames to it, and the data path forwards them by IP
+    /// address.
     pub const NETWORK: Self = Self([0x0a, 0x50, 0x4e, 0, 0, 1]);
-    /// How those begin that PrismNET gives to ports.
+    /// The prefix of the addresses that PrismNET assigns to ports.
     pub const OWN: [u8; 3] = [0x0a, 0x50, 0x4e];
 
-    /// Whether it stands for several receivers.
+    /// Returns whether this is a multicast or broadcast address.
     pub fn is_group(self) -> bool {
         self.0[0] & 1 == 1
     }
@@ -36,18 +37,18 @@ impl fmt::Display for Mac {
 impl FromStr for Mac {
     type Err = NoMac;
 
-    /// Reads the forms that people and programs write: with colons, hyphens or dots, or without any.
+    /// Accepts colons, hyphens, dots or no separators.
     fn from_str(text: &str) -> Result<Self, NoMac> {
         let digits: String = text.chars().filter(|char| !matches!(char, ':' | '-' | '.')).collect();
-        let is_split = |mark: char, count: usize| text.matches(mark).count() == count;
-        let marks = text.len() - digits.len();
-        let is_known = match marks {
+        let has_separators = |separator: char, count: usize| text.matches(separator).count() == count;
+        let separator_count = text.len() - digits.len();
+        let is_known_format = match separator_count {
             0 => true,
-            2 => is_split('.', 2),
-            5 => is_split(':', 5) || is_split('-', 5),
+            2 => has_separators('.', 2),
+            5 => has_separators(':', 5) || has_separators('-', 5),
             _ => false,
         };
-        if !is_known || digits.len() != 12 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        if !is_known_format || digits.len() != 12 || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(NoMac);
         }
         let mut mac = [0; 6];
@@ -77,12 +78,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_write_is_read() {
+    fn parses_common_notations() {
         for text in ["0a:50:4e:12:34:56", "0A-50-4E-12-34-56", "0a50.4e12.3456", "0a504e123456"] {
             assert_eq!(text.parse::<Mac>().unwrap().to_string(), "0a:50:4e:12:34:56", "{text}");
         }
-        for wrong in ["", "0a:50:4e:12:34", "0a:50:4e:12:34:5g", "0a:504e:12:34:56", "a:50:4e:12:34:56"] {
-            assert!(wrong.parse::<Mac>().is_err(), "{wrong}");
+        for invalid in ["", "0a:50:4e:12:34", "0a:50:4e:12:34:5g", "0a:504e:12:34:56", "a:50:4e:12:34:56"] {
+            assert!(invalid.parse::<Mac>().is_err(), "{invalid}");
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The desired topology: networks, ports and access rules. It names no tables, and nodes only as port locations.
+//! The desired topology: networks, ports and access rules. It names no tables, and nodes only as port
+//! locations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,135 +13,141 @@ use uuid::Uuid;
 
 use crate::{Mac, PersistentMap};
 
-/// The number of a network, by which packets between machines are told apart (VXLAN).
+/// A VXLAN network identifier.
 pub type Vni = u32;
 
-/// All that decides what becomes of a packet.
+/// The desired state that determines how packets are forwarded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fabric {
-    /// By their numbers.
+    /// Networks by VNI.
     pub networks: BTreeMap<Vni, Arc<Network>>,
-    /// Security groups by their ids.
+    /// Security groups by ID.
     pub groups: BTreeMap<Uuid, Arc<Group>>,
 }
 
 /// A network. No two of its ports, gateways and services have the same address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Network {
-    /// If not, no packet passes.
+    /// A disabled network drops all packets.
     pub is_enabled: bool,
-    /// Most bytes of an IP packet.
+    /// The maximum size of an IP packet in bytes.
     pub mtu: u16,
-    /// By their ids.
+    /// Ports by ID.
     pub ports: PersistentMap<Port>,
-    /// Addresses where the network answers itself: those of its subnets' gateways.
+    /// The subnets' gateway addresses, at which the data path itself replies.
     pub gateways: BTreeSet<IpAddr>,
-    /// Where what is for nobody in the network goes. The longest prefix counts. That of a subnet leads to the network itself: there, nobody has the
-    /// address, and no wider route takes it elsewhere.
+    /// Routes for destinations that no endpoint in the network owns; the longest prefix wins. A subnet's
+    /// route points to the network itself, so that its unassigned addresses do not match a wider route.
     pub routes: BTreeMap<IpNet, Hop>,
-    /// Addresses of this network, an external one, that stand for those of ports elsewhere: floating IPs.
+    /// The floating IPs of an external network, with their targets.
     pub floats: BTreeMap<IpAddr, Float>,
-    /// Nobody writes down which flows its ports have.
+    /// Whether flow logs are disabled for the network's ports.
     pub is_unrecorded: bool,
 }
 
-/// Where packets go on.
+/// A route's next hop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hop {
-    /// To another network, in which their receiver is: a router connects both.
+    /// The network that contains the destination, connected by a router.
     Network(Vni),
-    /// To the port of this network that has this address, and forwards them.
+    /// The forwarding port that has this address in the same network.
     Port(IpAddr),
-    /// Outside, by an external network.
+    /// An external network.
     Outside {
-        /// The external network. If that is the one that has the route, senders keep their addresses.
+        /// The external network. If the route belongs to that network itself, source addresses are not
+        /// translated.
         network: Vni,
-        /// The address that senders get who have no floating IP there; without it, they get out only if that network routes their address back.
+        /// The SNAT address for senders without a floating IP. If `None`, they can send only if the external
+        /// network has a route back to them.
         ///
-        /// In a route of the external network itself: the router outside that is next. Without it, whom packets are for is a neighbour.
+        /// In a route of the external network itself, this is the upstream gateway instead, and `None` means
+        /// that the destination is on-link.
         from: Option<IpAddr>,
     },
 }
 
-/// Whom a floating IP is for.
+/// The target of a floating IP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Float {
-    /// That of the port.
+    /// The target port's network.
     pub network: Vni,
-    /// The port's address there.
+    /// The target port's fixed IP.
     pub address: IpAddr,
 }
 
-/// Somebody in a network.
+/// A guest's attachment point on a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Port {
-    /// If not, no packet passes.
+    /// A disabled port drops all packets.
     pub is_enabled: bool,
-    /// No other port of the network has it.
+    /// The MAC address, unique within the network.
     pub mac: Mac,
-    /// Its own.
+    /// The port's fixed IPs.
     pub addresses: BTreeSet<IpAddr>,
-    /// What it may send from besides, and with which MAC address; `None`: its own.
+    /// Allowed address pairs: additional source prefixes, each with a MAC address (`None` for the port's
+    /// own).
     pub pairs: BTreeSet<(IpNet, Option<Mac>)>,
-    /// The security groups that it is in. `None`: it may send what it wants from any address, and gets everything.
+    /// The port's security groups. `None` disables port security, which allows all traffic and any source
+    /// address.
     pub groups: Option<BTreeSet<Uuid>>,
-    /// Where the machine gets packets at which it is plugged in; `None`: it is plugged in nowhere.
+    /// The tunnel address of the port's node, or `None` if the port is not attached.
     pub machine: Option<IpAddr>,
 }
 
 /// A security group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Group {
-    /// What any of them allows passes.
+    /// A packet passes if any of these rules allows it.
     pub rules: Vec<Rule>,
 }
 
-/// Seen from the port that is in the group.
+/// The direction of traffic relative to a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Direction {
-    /// What the port gets.
+    /// Traffic to the port.
     Ingress,
-    /// What it sends.
+    /// Traffic from the port.
     Egress,
 }
 
-/// Which IP it is.
+/// An IP address family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
-    /// With addresses of 32 bits.
+    /// IP version 4.
     Ipv4,
-    /// With addresses of 128 bits.
+    /// IP version 6.
     Ipv6,
 }
 
-/// Allows something.
+/// A security group rule. Rules only allow traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule {
-    /// By which people find it.
+    /// The rule's ID, as shown to users.
     pub id: Uuid,
-    /// What it counts for.
+    /// The direction that the rule matches.
     pub direction: Direction,
-    /// Packets of the other one are none of its business, whatever `remote` says.
+    /// The rule matches only packets of this family, regardless of `remote`.
     pub family: Family,
-    /// `None`: all protocols. Then it allows nothing unless `ports` are all ports.
+    /// The IP protocol number. `None` matches all protocols, but only if `ports` is the full range.
     pub protocol: Option<u8>,
-    /// Where packets go: destination ports. Of ICMP, 256 times the type and the code. Of other protocols, all.
+    /// The destination ports. For ICMP, a range of `256 * type + code`; for protocols without ports, the full
+    /// range.
     pub ports: RangeInclusive<u16>,
-    /// Who is at the other end.
+    /// The peers that the rule matches.
     pub remote: Remote,
 }
 
-/// Who is at the other end.
+/// The peers that a rule matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remote {
-    /// Whoever has such an address. One that is for all has the prefix 0.0.0.0/0 or ::/0.
+    /// Any address in these prefixes. Use 0.0.0.0/0 or ::/0 to match all.
     Prefixes(BTreeSet<IpNet>),
-    /// Ports in this group, by their own addresses.
+    /// The fixed IPs of the ports in this security group.
     Group(Uuid),
 }
 
 impl Direction {
-    /// That of answers.
+    /// Returns the opposite direction, which replies take.
     pub fn reversed(self) -> Self {
         match self {
             Self::Ingress => Self::Egress,
@@ -150,7 +157,7 @@ impl Direction {
 }
 
 impl Family {
-    /// That of an address.
+    /// Returns the family of `address`.
     pub fn of(address: IpAddr) -> Self {
         if address.is_ipv4() { Self::Ipv4 } else { Self::Ipv6 }
     }

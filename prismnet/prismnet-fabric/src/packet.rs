@@ -1,4 +1,4 @@
-//! A frame that a port sends, in words.
+//! The model's structured representation of a frame.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -7,71 +7,73 @@ use crate::{Family, Mac};
 /// A frame that a port sends.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Packet {
-    /// The MAC address that it says it is from.
+    /// The source MAC address.
     pub from: Mac,
-    /// [`Mac::NETWORK`], as a rule. What is in the frame decides who gets it, unless this one stands for several receivers.
+    /// The destination MAC address, normally [`Mac::NETWORK`]. Forwarding ignores it unless it is multicast
+    /// or broadcast.
     pub to: Mac,
-    /// The number in its VLAN tag.
+    /// The VLAN ID, if the frame is tagged.
     pub vlan: Option<u16>,
-    /// What is in it.
+    /// The frame's payload.
     pub content: Content,
 }
 
-/// What is in a frame.
+/// The payload of an Ethernet frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// A question for a MAC address, or an answer, of IPv4.
+    /// An ARP request or reply.
     Arp(Arp),
-    /// A packet of IPv4 or IPv6.
+    /// An IPv4 or IPv6 packet.
     Ip(Ip),
     /// Another EtherType.
     Other(u16),
-    /// The frame ends before the header that its EtherType promises: 28 bytes of ARP, 20 of IPv4, 40 of IPv6.
+    /// The frame is shorter than its EtherType's header: 28 bytes for ARP, 20 for IPv4, 40 for IPv6.
     CutOff,
 }
 
 /// ARP (RFC 826).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Arp {
-    /// If not, it is an answer.
+    /// True for a request, false for a reply.
     pub is_question: bool,
     /// The MAC address that the sender claims to have.
     pub mac: Mac,
-    /// The IP address that the sender claims to have; 0.0.0.0: none yet.
+    /// The IP address that the sender claims to have, or 0.0.0.0 in a probe.
     pub from: Ipv4Addr,
-    /// Who is looked for.
+    /// The address to resolve.
     pub target: Ipv4Addr,
 }
 
-/// A packet of IPv4 or IPv6. Both addresses are of the same family.
+/// An IPv4 or IPv6 packet. Both addresses have the same family.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ip {
     /// The sender's address.
     pub from: IpAddr,
     /// The receiver's address.
     pub to: IpAddr,
-    /// TTL or hop limit: how many routers it may reach, the receiver included.
+    /// The TTL or hop limit.
     pub hops: u8,
-    /// Its length with this header. Of a large segment that is cut later, the length of the largest part.
+    /// The length, including the IP header. For a packet that is segmented later, the length of the largest
+    /// segment.
     pub bytes: u32,
-    /// `None`: it is whole.
+    /// The fragment header, or `None` if the packet is not fragmented.
     pub fragment: Option<Fragment>,
-    /// What it carries.
+    /// The transport header.
     pub payload: Payload,
 }
 
-/// Which part of a packet it is.
+/// The fragmentation fields of an IP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Fragment {
-    /// All parts have the same one. IPv4 has 16 bits of it.
+    /// The ID shared by all fragments of a packet. IPv4 uses 16 bits.
     pub id: u32,
-    /// How many times 8 bytes come before it. 0: it is the first one, which has all headers.
+    /// The offset in units of 8 bytes. Only the fragment at offset 0 has the transport header.
     pub offset: u16,
-    /// No other one comes after it.
+    /// Whether this is the last fragment.
     pub is_last: bool,
 }
 
-/// What an IP packet carries. Of a later fragment, only the protocol counts.
+/// The transport header of an IP packet. For fragments after the first, only the protocol is meaningful.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Payload {
     /// Protocol 6.
@@ -80,7 +82,7 @@ pub enum Payload {
         from: u16,
         /// The receiver's port.
         to: u16,
-        /// As in the header: 1 is FIN, 2 is SYN, 4 is RST, 16 is ACK. Nothing is decided by them.
+        /// The TCP flags: 1 is FIN, 2 is SYN, 4 is RST, 16 is ACK. They do not affect the verdict.
         flags: u8,
     },
     /// Protocol 17.
@@ -90,36 +92,36 @@ pub enum Payload {
         /// The receiver's port.
         to: u16,
     },
-    /// ICMP (protocol 1) or ICMPv6 (58), but for what comes next.
+    /// ICMP (protocol 1) or ICMPv6 (58), other than errors and neighbour solicitations or advertisements.
     Icmp {
         /// The type.
         kind: u8,
         /// The code.
         code: u8,
-        /// By which an answer belongs to its ping. Other types have none.
+        /// The identifier that matches an echo reply to its request. Unused for other types.
         identifier: u16,
     },
-    /// An error of ICMP or ICMPv6.
+    /// An ICMP or ICMPv6 error.
     Error {
-        /// The type: 3, 4, 5, 11 or 12; of ICMPv6, less than 128.
+        /// The type: 3, 4, 5, 11 or 12 for ICMP, and below 128 for ICMPv6.
         kind: u8,
         /// The code.
         code: u8,
-        /// The packet that has met it, which the error's receiver has sent.
+        /// The quoted packet that caused the error, sent by the error's receiver.
         about: Box<Ip>,
     },
     /// A neighbour solicitation (135) or advertisement (136) of ICMPv6 (RFC 4861).
     Neighbor {
-        /// If not, it is an answer.
+        /// True for a solicitation, false for an advertisement.
         is_question: bool,
-        /// Who is looked for; in an answer, who is there.
+        /// The address being resolved or advertised.
         target: Ipv6Addr,
         /// The MAC address that the sender claims to have.
         mac: Option<Mac>,
     },
     /// SCTP, DCCP or UDP-Lite.
     Ports {
-        /// Its number.
+        /// The IP protocol number.
         protocol: u8,
         /// The sender's port.
         from: u16,
@@ -128,22 +130,22 @@ pub enum Payload {
     },
     /// Another protocol.
     Other(u8),
-    /// Nobody can tell: the IP header contradicts itself, or the next one is cut off.
+    /// The IP header is inconsistent, or the transport header is truncated.
     Malformed,
 }
 
 impl Ip {
-    /// That of its addresses.
+    /// Returns the packet's address family.
     pub fn family(&self) -> Family {
         Family::of(self.from)
     }
 
-    /// Whether another fragment comes before it, which has the headers of what it carries.
-    pub(crate) fn is_later(&self) -> bool {
+    /// Returns whether this is a fragment after the first, and so lacks the transport header.
+    pub(crate) fn is_later_fragment(&self) -> bool {
         self.fragment.is_some_and(|fragment| fragment.offset > 0)
     }
 
-    /// The number of what it carries (IANA's). 0: nobody can tell.
+    /// Returns the payload's IANA protocol number, or 0 if it is malformed.
     pub fn protocol(&self) -> u8 {
         match self.payload {
             Payload::Tcp { .. } => 6,

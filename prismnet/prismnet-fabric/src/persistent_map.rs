@@ -1,7 +1,7 @@
-//! A persistent map: cloning is free, and a change copies only what it touches.
+//! A persistent map: cloning is cheap, and a change copies only what it touches.
 //!
-//! They lie in sheets, in the order of their ids. Who changes one of them copies its sheet and the list of all sheets, and shares the others with
-//! whoever has the things as they were. So what is new among thousands is found by a look at a few pointers.
+//! Entries are stored in chunks, sorted by ID. A change copies one chunk and the chunk list, and shares the
+//! other chunks with earlier clones. Diffing two versions therefore skips most entries by comparing pointers.
 
 use std::{cmp::Ordering, fmt, mem, ops::Index, slice, sync::Arc};
 
@@ -11,194 +11,196 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use self::{Chunk as Sheet, PersistentMap as Many};
 
-/// Most things of a sheet.
-const SHEET_MAX: usize = 64;
+const CHUNK_ENTRIES_MAX: usize = 64;
 
-/// Things that follow each other, with their ids.
+/// A run of consecutive entries, sorted by ID.
 pub type Chunk<T> = Arc<Vec<(Uuid, Arc<T>)>>;
 
-/// A thing that is not as it was: its id, as it was, and as it is.
+/// A changed entry: its ID, old value and new value.
 pub type Change<'a, T> = (Uuid, Option<&'a Arc<T>>, Option<&'a Arc<T>>);
 
-/// Things by their ids. Clones share them until one of them changes.
+/// A copy-on-write map keyed by UUID.
 pub struct PersistentMap<T> {
-    /// None of them is empty.
-    sheets: Arc<Vec<Chunk<T>>>,
+    /// No chunk is empty.
+    chunks: Arc<Vec<Chunk<T>>>,
     count: usize,
 }
 
-/// Goes through things with their ids.
+/// An iterator over the entries of a [`PersistentMap`].
 #[derive(Debug)]
 pub struct Iter<'a, T> {
-    sheets: slice::Iter<'a, Chunk<T>>,
-    /// Of the sheet that was begun.
-    things: slice::Iter<'a, (Uuid, Arc<T>)>,
+    chunks: slice::Iter<'a, Chunk<T>>,
+    /// The rest of the current chunk.
+    entries: slice::Iter<'a, (Uuid, Arc<T>)>,
 }
 
-/// The same, but for sheets that are passed over.
-struct Walk<'a, T> {
-    sheets: &'a [Chunk<T>],
-    /// The next one's place in the first sheet.
-    place: usize,
+/// A position in a map. Unlike [`Iter`], it can skip whole chunks.
+struct Cursor<'a, T> {
+    chunks: &'a [Chunk<T>],
+    /// The index of the next entry in the first chunk.
+    index: usize,
 }
 
 impl<T> PersistentMap<T> {
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.count
     }
 
-    /// Whether there is nothing.
+    /// Returns whether the map has no entries.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Whether nothing has changed from one to the other, as far as that is known without looking at the things.
-    pub fn is(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.sheets, &other.sheets) || (self.is_empty() && other.is_empty())
+    /// Returns whether both maps share their storage or are both empty. Does not compare entries.
+    pub fn ptr_eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.chunks, &other.chunks) || (self.is_empty() && other.is_empty())
     }
 
-    /// All things, a sheet at a time. One in which nothing has changed is the same object.
-    pub fn sheets(&self) -> &[Chunk<T>] {
-        &self.sheets
+    /// Returns the chunks in order. An unchanged chunk is the same `Arc` as in earlier clones.
+    pub fn chunks(&self) -> &[Chunk<T>] {
+        &self.chunks
     }
 
-    /// The sheet that has an id, or would have it.
-    fn place(&self, id: &Uuid) -> usize {
-        let begins_before = |sheet: &Chunk<T>| sheet.first().is_some_and(|(first, _)| first <= id);
-        self.sheets.partition_point(begins_before).saturating_sub(1)
+    /// Returns the index of the chunk that contains `id`, or would contain it.
+    fn chunk_index(&self, id: &Uuid) -> usize {
+        let begins_before = |chunk: &Chunk<T>| chunk.first().is_some_and(|(first, _)| first <= id);
+        self.chunks.partition_point(begins_before).saturating_sub(1)
     }
 
-    /// The sheet that has an id, and the place in it.
+    /// Returns an entry's chunk index and its index within that chunk.
     fn find(&self, id: &Uuid) -> Option<(usize, usize)> {
-        let place = self.place(id);
-        let found = self.sheets.get(place)?.binary_search_by_key(id, |(id, _)| *id);
-        Some((place, found.ok()?))
+        let chunk_index = self.chunk_index(id);
+        let index = self.chunks.get(chunk_index)?.binary_search_by_key(id, |(id, _)| *id);
+        Some((chunk_index, index.ok()?))
     }
 
-    /// What has this id.
+    /// Returns the value for `id`.
     pub fn get(&self, id: &Uuid) -> Option<&Arc<T>> {
-        let (sheet, place) = self.find(id)?;
-        self.sheets.get(sheet)?.get(place).map(|(_, thing)| thing)
+        let (chunk_index, index) = self.find(id)?;
+        self.chunks.get(chunk_index)?.get(index).map(|(_, value)| value)
     }
 
-    /// The same, to be replaced.
+    /// Returns a mutable reference to the value for `id`, copying its chunk if that is shared.
     pub fn get_mut(&mut self, id: &Uuid) -> Option<&mut Arc<T>> {
-        let (sheet, place) = self.find(id)?;
-        let sheet = Arc::make_mut(&mut self.sheets).get_mut(sheet)?;
-        Arc::make_mut(sheet).get_mut(place).map(|(_, thing)| thing)
+        let (chunk_index, index) = self.find(id)?;
+        let chunk = Arc::make_mut(&mut self.chunks).get_mut(chunk_index)?;
+        Arc::make_mut(chunk).get_mut(index).map(|(_, value)| value)
     }
 
-    /// Whether anything has this id.
+    /// Returns whether the map contains `id`.
     pub fn contains_key(&self, id: &Uuid) -> bool {
         self.find(id).is_some()
     }
 
-    /// Adds something, in place of what had the id before.
-    pub fn insert(&mut self, id: Uuid, thing: Arc<T>) -> Option<Arc<T>> {
-        if let Some(known) = self.get_mut(&id) {
-            return Some(mem::replace(known, thing));
+    /// Inserts a value and returns the previous one, if any.
+    pub fn insert(&mut self, id: Uuid, value: Arc<T>) -> Option<Arc<T>> {
+        if let Some(existing) = self.get_mut(&id) {
+            return Some(mem::replace(existing, value));
         }
         self.count += 1;
-        let place = self.place(&id);
-        let sheets = Arc::make_mut(&mut self.sheets);
-        let Some(sheet) = sheets.get_mut(place) else {
-            sheets.push(Arc::new(vec![(id, thing)]));
+        let chunk_index = self.chunk_index(&id);
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let Some(chunk) = chunks.get_mut(chunk_index) else {
+            chunks.push(Arc::new(vec![(id, value)]));
             return None;
         };
-        let at = sheet.partition_point(|(other, _)| *other < id);
-        if at == SHEET_MAX {
-            // Ids that were made later are larger, so most things come behind all others. What is full stays as it is.
-            sheets.insert(place + 1, Arc::new(vec![(id, thing)]));
+        let index = chunk.partition_point(|(other, _)| *other < id);
+        if index == CHUNK_ENTRIES_MAX {
+            // IDs increase over time, so most inserts append. Start a new chunk and leave the full one
+            // shared.
+            chunks.insert(chunk_index + 1, Arc::new(vec![(id, value)]));
             return None;
         }
-        let things = Arc::make_mut(sheet);
-        things.insert(at, (id, thing));
-        if things.len() > SHEET_MAX {
-            let rest = things.split_off(SHEET_MAX / 2);
-            sheets.insert(place + 1, Arc::new(rest));
+        let entries = Arc::make_mut(chunk);
+        entries.insert(index, (id, value));
+        if entries.len() > CHUNK_ENTRIES_MAX {
+            let rest = entries.split_off(CHUNK_ENTRIES_MAX / 2);
+            chunks.insert(chunk_index + 1, Arc::new(rest));
         }
         None
     }
 
-    /// Takes something away.
+    /// Removes an entry and returns its value.
     pub fn remove(&mut self, id: &Uuid) -> Option<Arc<T>> {
-        let (sheet, place) = self.find(id)?;
+        let (chunk_index, index) = self.find(id)?;
         self.count -= 1;
-        let sheets = Arc::make_mut(&mut self.sheets);
-        let things = Arc::make_mut(sheets.get_mut(sheet)?);
-        let (_, thing) = things.remove(place);
-        if things.is_empty() {
-            drop(sheets.remove(sheet));
+        let chunks = Arc::make_mut(&mut self.chunks);
+        let entries = Arc::make_mut(chunks.get_mut(chunk_index)?);
+        let (_, value) = entries.remove(index);
+        if entries.is_empty() {
+            drop(chunks.remove(chunk_index));
         }
-        Some(thing)
+        Some(value)
     }
 
-    /// All things with their ids, in the order of these.
+    /// Iterates over the entries in ID order.
     pub fn iter(&self) -> Iter<'_, T> {
-        Iter { sheets: self.sheets.iter(), things: slice::Iter::default() }
+        Iter { chunks: self.chunks.iter(), entries: slice::Iter::default() }
     }
 
-    /// All ids, in order.
+    /// Iterates over the IDs in order.
     pub fn keys(&self) -> impl Iterator<Item = &Uuid> {
         self.iter().map(|(id, _)| id)
     }
 
-    /// All things, in the order of their ids.
+    /// Iterates over the values in ID order.
     pub fn values(&self) -> impl Iterator<Item = &Arc<T>> {
-        self.iter().map(|(_, thing)| thing)
+        self.iter().map(|(_, value)| value)
     }
 
-    /// What is new, gone or another object `now`.
-    pub fn changes<'a>(&'a self, now: &'a Self) -> Vec<Change<'a, T>> {
+    /// Returns the entries that were added, removed or replaced in `newer`. Values are compared by pointer.
+    pub fn changes<'a>(&'a self, newer: &'a Self) -> Vec<Change<'a, T>> {
         let mut changes = Vec::new();
-        let [mut before, mut now] = [self, now].map(|many| Walk { sheets: &many.sheets, place: 0 });
+        let mut older = Cursor { chunks: &self.chunks, index: 0 };
+        let mut newer = Cursor { chunks: &newer.chunks, index: 0 };
         loop {
-            if let (Some(old), Some(new)) = (before.sheet(), now.sheet())
+            if let (Some(old), Some(new)) = (older.unread_chunk(), newer.unread_chunk())
                 && Arc::ptr_eq(old, new)
             {
-                before.pass();
-                now.pass();
+                older.skip_chunk();
+                newer.skip_chunk();
                 continue;
             }
-            let order = match (before.peek(), now.peek()) {
+            let order = match (older.peek(), newer.peek()) {
                 (Some((old, _)), Some((new, _))) => old.cmp(new),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => return changes,
             };
-            let old = if order.is_le() { before.step() } else { None };
-            let new = if order.is_ge() { now.step() } else { None };
+            let old = if order.is_le() { older.advance() } else { None };
+            let new = if order.is_ge() { newer.advance() } else { None };
             match (old, new) {
                 (Some((_, old)), Some((_, new))) if Arc::ptr_eq(old, new) => {}
-                _ => changes.extend(
-                    old.or(new)
-                        .map(|(id, _)| (*id, old.map(|(_, thing)| thing), new.map(|(_, thing)| thing))),
-                ),
+                _ => {
+                    let old_value = old.map(|(_, value)| value);
+                    let new_value = new.map(|(_, value)| value);
+                    changes.extend(old.or(new).map(|(id, _)| (*id, old_value, new_value)));
+                }
             }
         }
     }
 }
 
-impl<'a, T> Walk<'a, T> {
-    /// The next sheet, if it was not begun.
-    fn sheet(&self) -> Option<&'a Chunk<T>> {
-        self.sheets.first().filter(|_| self.place == 0)
+impl<'a, T> Cursor<'a, T> {
+    /// Returns the current chunk if the cursor is at its start.
+    fn unread_chunk(&self) -> Option<&'a Chunk<T>> {
+        self.chunks.first().filter(|_| self.index == 0)
     }
 
-    fn pass(&mut self) {
-        *self = Self { sheets: self.sheets.get(1..).unwrap_or_default(), place: 0 };
+    fn skip_chunk(&mut self) {
+        *self = Self { chunks: self.chunks.get(1..).unwrap_or_default(), index: 0 };
     }
 
     fn peek(&self) -> Option<&'a (Uuid, Arc<T>)> {
-        self.sheets.first()?.get(self.place)
+        self.chunks.first()?.get(self.index)
     }
 
-    fn step(&mut self) -> Option<&'a (Uuid, Arc<T>)> {
+    fn advance(&mut self) -> Option<&'a (Uuid, Arc<T>)> {
         let next = self.peek();
-        self.place += 1;
+        self.index += 1;
         if self.peek().is_none() {
-            self.pass();
+            self.skip_chunk();
         }
         next
     }
@@ -206,13 +208,13 @@ impl<'a, T> Walk<'a, T> {
 
 impl<T> Clone for PersistentMap<T> {
     fn clone(&self) -> Self {
-        Self { sheets: Arc::clone(&self.sheets), count: self.count }
+        Self { chunks: Arc::clone(&self.chunks), count: self.count }
     }
 }
 
 impl<T> Default for PersistentMap<T> {
     fn default() -> Self {
-        Self { sheets: Arc::default(), count: 0 }
+        Self { chunks: Arc::default(), count: 0 }
     }
 }
 
@@ -224,7 +226,7 @@ impl<T: fmt::Debug> fmt::Debug for PersistentMap<T> {
 
 impl<T: PartialEq> PartialEq for PersistentMap<T> {
     fn eq(&self, other: &Self) -> bool {
-        self.count == other.count && self.changes(other).iter().all(|(_, one, other)| one == other)
+        self.count == other.count && self.changes(other).iter().all(|(_, left, right)| left == right)
     }
 }
 
@@ -235,10 +237,10 @@ impl<'a, T> Iterator for Iter<'a, T> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some((id, thing)) = self.things.next() {
-                return Some((id, thing));
+            if let Some((id, value)) = self.entries.next() {
+                return Some((id, value));
             }
-            self.things = self.sheets.next()?.iter();
+            self.entries = self.chunks.next()?.iter();
         }
     }
 }
@@ -253,19 +255,19 @@ impl<'a, T> IntoIterator for &'a PersistentMap<T> {
 }
 
 impl<T> FromIterator<(Uuid, Arc<T>)> for PersistentMap<T> {
-    fn from_iter<I: IntoIterator<Item = (Uuid, Arc<T>)>>(things: I) -> Self {
-        let mut many = Self::default();
-        things.into_iter().for_each(|(id, thing)| drop(many.insert(id, thing)));
-        many
+    fn from_iter<I: IntoIterator<Item = (Uuid, Arc<T>)>>(entries: I) -> Self {
+        let mut map = Self::default();
+        entries.into_iter().for_each(|(id, value)| drop(map.insert(id, value)));
+        map
     }
 }
 
 impl<T> Index<&Uuid> for PersistentMap<T> {
     type Output = Arc<T>;
 
-    #[expect(clippy::expect_used, reason = "whoever may be wrong asks by `get`, as with maps")]
+    #[expect(clippy::expect_used, reason = "indexing panics as in std maps; `get` does not")]
     fn index(&self, id: &Uuid) -> &Arc<T> {
-        self.get(id).expect("nothing has the id")
+        self.get(id).expect("no entry found for the ID")
     }
 }
 
@@ -278,46 +280,46 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_things_are_a_map_that_knows_what_has_changed() {
-        let mut dice = StdRng::seed_from_u64(17);
-        let (mut many, mut map) = (PersistentMap::default(), BTreeMap::new());
+    fn matches_btree_map_and_reports_changes() {
+        let mut rng = StdRng::seed_from_u64(17);
+        let mut persistent = PersistentMap::default();
+        let mut model = BTreeMap::new();
         for round in 0..300 {
-            let before = (many.clone(), map.clone());
-            for _ in 0..dice.random_range(0..20) {
-                let id = Uuid::from_u128(dice.random_range(0..900));
-                if dice.random_range(0..3) == 0 {
-                    assert_eq!(many.remove(&id), map.remove(&id));
+            let before = (persistent.clone(), model.clone());
+            for _ in 0..rng.random_range(0..20) {
+                let id = Uuid::from_u128(rng.random_range(0..900));
+                if rng.random_range(0..3) == 0 {
+                    assert_eq!(persistent.remove(&id), model.remove(&id));
                 } else {
-                    let thing = Arc::new(dice.random_range(0..3_u8));
-                    assert_eq!(many.insert(id, Arc::clone(&thing)), map.insert(id, thing));
+                    let value = Arc::new(rng.random_range(0..3_u8));
+                    assert_eq!(persistent.insert(id, Arc::clone(&value)), model.insert(id, value));
                 }
             }
-            assert!(many.iter().eq(&map) && many.len() == map.len(), "{round}");
-            assert!((0..900).map(Uuid::from_u128).all(|id| many.get(&id) == map.get(&id)), "{round}");
-            let changes = before.0.changes(&many);
-            let is_same = |id: &Uuid| match (before.1.get(id), map.get(id)) {
+            assert!(persistent.iter().eq(&model) && persistent.len() == model.len(), "{round}");
+            assert!((0..900).map(Uuid::from_u128).all(|id| persistent.get(&id) == model.get(&id)), "{round}");
+            let changes = before.0.changes(&persistent);
+            let is_same = |id: &Uuid| match (before.1.get(id), model.get(id)) {
                 (Some(old), Some(new)) => Arc::ptr_eq(old, new),
                 (old, new) => old.is_none() && new.is_none(),
             };
             let expected = (0..900).map(Uuid::from_u128).filter(|id| !is_same(id));
             assert!(changes.iter().map(|(id, _, _)| *id).eq(expected), "{round}");
-            assert!(changes.iter().all(|(id, old, new)| (*old, *new) == (before.1.get(id), map.get(id))));
-            assert_eq!(before.0 == many, before.1 == map, "{round}");
+            assert!(changes.iter().all(|(id, old, new)| (*old, *new) == (before.1.get(id), model.get(id))));
+            assert_eq!(before.0 == persistent, before.1 == model, "{round}");
         }
-        assert!(many.sheets().len() > 3);
+        assert!(persistent.chunks().len() > 3);
     }
 
     #[test]
-    fn change_of_one_leaves_the_sheets_of_the_others_as_they_are() {
-        let mut many: PersistentMap<u128> =
-            (0..1_000).map(|id| (Uuid::from_u128(id), Arc::new(id))).collect();
-        assert_eq!(many.sheets().len(), 16);
-        let before = many.clone();
-        assert!(many.is(&before));
-        many.insert(Uuid::from_u128(500), Arc::new(0));
-        many.insert(Uuid::from_u128(1_000), Arc::new(0));
-        let changed = many.sheets().iter().zip(before.sheets()).filter(|(new, old)| !Arc::ptr_eq(new, old));
+    fn insert_copies_only_affected_chunk() {
+        let mut map: PersistentMap<u128> = (0..1_000).map(|id| (Uuid::from_u128(id), Arc::new(id))).collect();
+        assert_eq!(map.chunks().len(), 16);
+        let before = map.clone();
+        assert!(map.ptr_eq(&before));
+        map.insert(Uuid::from_u128(500), Arc::new(0));
+        map.insert(Uuid::from_u128(1_000), Arc::new(0));
+        let changed = map.chunks().iter().zip(before.chunks()).filter(|(new, old)| !Arc::ptr_eq(new, old));
         assert_eq!(changed.count(), 2);
-        assert!(!many.is(&before) && *before[&Uuid::from_u128(500)] == 500);
+        assert!(!map.ptr_eq(&before) && *before[&Uuid::from_u128(500)] == 500);
     }
 }

@@ -4,47 +4,48 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Reason {
-    /// It has a VLAN tag.
+    /// The frame has a VLAN tag.
     Tagged,
-    /// A header is cut off, or makes no sense.
+    /// A header is truncated or inconsistent.
     Malformed,
-    /// It is neither ARP nor IP.
+    /// The frame is neither ARP nor IP.
     NoIp,
     /// The sender is in no network, or the port or its network is disabled.
     NoPort,
-    /// The sender has another MAC address.
+    /// The port may not use the source MAC address.
     SpoofedMac,
-    /// The sender has another IP address, or the receiver's network knows somebody else by it.
+    /// The port may not use the source IP address, or the address has another owner in the destination
+    /// network.
     SpoofedAddress,
-    /// ARP or neighbour discovery that claims what the sender does not have.
+    /// ARP or neighbour discovery claims an address that the port may not use.
     SpoofedNeighbor,
-    /// Guests answer no DHCP, and advertise no routers.
+    /// The guest acts as a DHCP server or an IPv6 router.
     Impostor,
-    /// It is for several receivers, and none of the services that the network has.
+    /// The packet is broadcast or multicast, and not for the guest services.
     Multicast,
-    /// Nobody has the address.
+    /// The destination is unassigned or unreachable.
     NoReceiver,
-    /// No rule lets it out.
+    /// No egress rule allows the packet.
     RefusedOut,
-    /// No rule lets it in.
+    /// No ingress rule allows the packet.
     RefusedIn,
-    /// It is larger than the receiver's network takes.
+    /// The packet exceeds the destination network's MTU.
     TooLarge,
-    /// It has passed too many routers.
+    /// The TTL or hop limit expired.
     HopsExceeded,
-    /// The port has as many flows as it may have.
+    /// The port has reached its flow limit.
     TooManyFlows,
     /// The first fragment was never seen.
     LostFragment,
-    /// It claims to be about a flow that is not there.
+    /// An ICMP error matches no tracked flow.
     UnrelatedError,
-    /// It comes from a machine that is not of the cloud.
+    /// An overlay packet came from an address that belongs to no node.
     Stranger,
-    /// The kernel could not do what was needed.
+    /// A kernel operation failed.
     Failed,
 }
 
-/// All reasons, with the names that metrics and people are told.
+/// All reasons, with their names in metrics and user-facing output.
 pub const REASONS: [(Reason, &str); 19] = [
     (Reason::Tagged, "tagged"),
     (Reason::Malformed, "malformed"),

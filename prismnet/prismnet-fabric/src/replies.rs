@@ -1,41 +1,47 @@
-//! Answers: what comes back to whoever has sent something, and by which addresses both ends know each other.
+//! Computes the reply to a packet, and a packet's addresses after NAT.
 
 use std::net::IpAddr;
 
 use uuid::Uuid;
 
-use crate::{Content, Fabric, Ip, Mac, Packet, Payload, routing::Place};
+use crate::{Content, Fabric, Ip, Mac, Packet, Payload, routing::Target};
 
 impl Fabric {
-    /// The addresses of a packet that a port sends, as they are known where it arrives: the sender's, and the receiver's. `None`: it arrives nowhere.
-    pub fn ends(&self, from: Uuid, ip: &Ip) -> Option<(IpAddr, IpAddr)> {
-        let arrival = self.arrival(self.party(from)?.network, (ip.from, ip.to), &mut None)?;
-        Some((arrival.from, arrival.to))
+    /// Returns the source and destination addresses, after NAT, of a packet sent by the port `from`. Returns
+    /// `None` if the destination is unreachable.
+    pub fn translated_addresses(&self, from: Uuid, ip: &Ip) -> Option<(IpAddr, IpAddr)> {
+        let delivery = self.route_packet(self.active_port(from)?.network, (ip.from, ip.to), &mut None)?;
+        Some((delivery.from, delivery.to))
     }
 
-    /// The answer to a packet that a port sends, and the port that gives it. `None`: no port gets the packet, or answers such a one.
+    /// Returns the receiving port and its reply to a packet sent by the port `from`.
     ///
-    /// There is none either if the sender has got an address that others have as well: whoever has lent it takes the answer back.
+    /// Returns `None` if no port receives the packet or its protocol has no reply. Also returns `None` if the
+    /// source was translated to a shared SNAT address, because the model does not track that mapping.
     pub fn answer(&self, from: Uuid, packet: &Packet) -> Option<(Uuid, Packet)> {
         let Content::Ip(ip) = &packet.content else { return None };
-        let arrival = self.arrival(self.party(from)?.network, (ip.from, ip.to), &mut None)?;
-        let Place::Port(receiver) = arrival.place else { return None };
-        let back = self.arrival(receiver.network, (arrival.to, arrival.from), &mut None);
-        if arrival.from != ip.from && back.is_some_and(|back| matches!(back.place, Place::Gateway)) {
+        let delivery = self.route_packet(self.active_port(from)?.network, (ip.from, ip.to), &mut None)?;
+        let Target::Port(receiver) = delivery.target else { return None };
+        let return_path = self.route_packet(receiver.network, (delivery.to, delivery.from), &mut None);
+        if delivery.from != ip.from
+            && return_path.is_some_and(|return_path| matches!(return_path.target, Target::Gateway))
+        {
             return None;
         }
-        let (payload, hops, bytes) = (ip.answer()?, ip.hops, ip.bytes);
-        let ip = Ip { from: arrival.to, to: arrival.from, hops, bytes, fragment: None, payload };
+        let payload = ip.reply_payload()?;
+        let hops = ip.hops;
+        let bytes = ip.bytes;
+        let ip = Ip { from: delivery.to, to: delivery.from, hops, bytes, fragment: None, payload };
         let content = Content::Ip(ip);
         Some((receiver.id, Packet { from: receiver.port.mac, to: Mac::NETWORK, vlan: None, content }))
     }
 }
 
 impl Ip {
-    /// What is sent back to who has sent it. `None`: nothing, or nobody can tell.
-    pub(crate) fn answer(&self) -> Option<Payload> {
+    /// Returns the payload of a reply, or `None` if no reply is expected or it cannot be determined.
+    pub(crate) fn reply_payload(&self) -> Option<Payload> {
         match self.payload {
-            _ if self.is_later() => None,
+            _ if self.is_later_fragment() => None,
             Payload::Tcp { from, to, .. } => Some(Payload::Tcp { from: to, to: from, flags: 0x12 }),
             Payload::Udp { from, to } => Some(Payload::Udp { from: to, to: from }),
             Payload::Icmp { kind: 8, code, identifier } => Some(Payload::Icmp { kind: 0, code, identifier }),

@@ -1,4 +1,4 @@
-//! Numbers of networks that no project has, and what the kernel's tables hold under them.
+//! Reserved VNIs that belong to no project, and the rows stored under them.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -6,18 +6,18 @@ use ipnet::IpNet;
 
 use crate::{
     Mac, Vni,
-    rows::{Endpoint, Rows, Site, Way},
+    rows::{Endpoint, NextHop, Rows, Site},
 };
 
 /// The external network whose uplink is each node's own IP stack.
 pub const NAT_NETWORK: Vni = 4_094;
-/// Holds what the program knows of its node.
+/// A pseudo-network whose rows describe the local node to the program.
 const NODE_NETWORK: Vni = 4_095;
-/// Added to a network's number: its routes by other gateways of the LAN.
+/// A flag on a VNI that selects the network's routes through other gateways on the LAN.
 const NEXT_HOPS: Vni = 1 << 24;
 
 impl Rows {
-    /// Adds the node's own addresses, the next node in the ring of all, and the UDP port of VXLAN.
+    /// Adds the node's own addresses, its successor in the ring of nodes, and the VXLAN UDP port.
     pub fn describe_node(
         &mut self,
         addresses: impl IntoIterator<Item = IpAddr>,
@@ -25,19 +25,20 @@ impl Rows {
         vxlan_port: u16,
     ) {
         self.networks.insert(NODE_NETWORK, Site { mtu: vxlan_port, interface: None });
-        self.endpoints
-            .extend(addresses.into_iter().map(|address| ((NODE_NETWORK, address), Endpoint::Gateway)));
-        if let Some(machine) = successor {
+        let endpoints = addresses.into_iter().map(|address| ((NODE_NETWORK, address), Endpoint::Gateway));
+        self.endpoints.extend(endpoints);
+        if let Some(node) = successor {
             self.endpoints.insert(
                 (NODE_NETWORK, Ipv6Addr::UNSPECIFIED.into()),
-                Endpoint::There { machine, mac: Mac::NETWORK, set: 0 },
+                Endpoint::There { machine: node, mac: Mac::NETWORK, set: 0 },
             );
         }
     }
 
-    /// Has what leaves the cloud from a network go to this gateway; `None`: as the external network says.
+    /// Routes a network's external traffic for `destination` through `gateway`. With `None`, the external
+    /// network's own routes apply.
     pub fn add_next_hop(&mut self, network: Vni, destination: IpNet, gateway: Option<IpAddr>) {
-        self.routes
-            .insert((NEXT_HOPS | network, destination), gateway.map_or(Way::Network(network), Way::Port));
+        let next_hop = gateway.map_or(NextHop::Network(network), NextHop::Port);
+        self.routes.insert((NEXT_HOPS | network, destination), next_hop);
     }
 }

@@ -7,205 +7,221 @@ use uuid::Uuid;
 
 use crate::{Fabric, Float, Hop, Ip, Mac, Network, Payload, Port, Vni, addresses};
 
-/// A port that is plugged in somewhere, in its network.
+/// An enabled, attached port, with its ID and network.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Party<'a> {
+pub(crate) struct ActivePort<'a> {
     pub(crate) network: Vni,
     pub(crate) id: Uuid,
     pub(crate) port: &'a Port,
 }
 
-/// Who has an address in a network.
+/// The owner of an address in a network.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Holder<'a> {
-    Port(Party<'a>),
+pub(crate) enum Owner<'a> {
+    Port(ActivePort<'a>),
     /// The network itself.
     Gateway,
-    Float(Float),
+    FloatingIp(Float),
 }
 
-/// Where a packet arrives.
+/// The result of routing a packet.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrival<'a> {
+pub(crate) struct Delivery<'a> {
     pub(crate) network: Vni,
-    pub(crate) place: Place<'a>,
-    /// The sender's address and the receiver's, as they are known there.
+    pub(crate) target: Target<'a>,
+    /// The source and destination addresses after NAT.
     pub(crate) from: IpAddr,
     pub(crate) to: IpAddr,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Place<'a> {
-    Port(Party<'a>),
+pub(crate) enum Target<'a> {
+    Port(ActivePort<'a>),
     Gateway,
     Outside,
 }
 
-impl Arrival<'_> {
-    /// The packet with the addresses by which both ends are known where it arrives.
-    pub(crate) fn seen(&self, ip: &Ip) -> Ip {
-        let known = |address: IpAddr| match address {
+impl Delivery<'_> {
+    /// Applies NAT to a packet, and to the packet that it quotes if it is an ICMP error.
+    pub(crate) fn translate(&self, ip: &Ip) -> Ip {
+        let translate = |address: IpAddr| match address {
             from if from == ip.from => self.from,
             to if to == ip.to => self.to,
             other => other,
         };
-        let mut seen = Ip { from: self.from, to: self.to, ..ip.clone() };
-        if let Payload::Error { about, .. } = &mut seen.payload {
-            (about.from, about.to) = (known(about.from), known(about.to));
+        let mut translated = Ip { from: self.from, to: self.to, ..ip.clone() };
+        if let Payload::Error { about, .. } = &mut translated.payload {
+            about.from = translate(about.from);
+            about.to = translate(about.to);
         }
-        seen
+        translated
     }
 }
 
 impl Port {
-    /// Whether packets reach it.
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_enabled && self.machine.is_some()
     }
 
-    /// Whether port security lets it send from an IP address with a MAC address.
+    /// Returns whether port security allows this pair of source MAC and IP address.
     pub(crate) fn may_use(&self, mac: Mac, address: IpAddr) -> bool {
-        let is_pair = |(prefix, with): &(IpNet, Option<Mac>)| {
-            with.unwrap_or(self.mac) == mac && prefix.contains(&address)
+        let is_pair = |(prefix, pair_mac): &(IpNet, Option<Mac>)| {
+            pair_mac.unwrap_or(self.mac) == mac && prefix.contains(&address)
         };
         (mac == self.mac && self.addresses.contains(&address)) || self.pairs.iter().any(is_pair)
     }
 }
 
 impl Fabric {
-    /// A port, if packets reach it.
-    pub(crate) fn party(&self, id: Uuid) -> Option<Party<'_>> {
+    /// Returns a port if it is enabled and attached, and its network is enabled.
+    pub(crate) fn active_port(&self, id: Uuid) -> Option<ActivePort<'_>> {
         let (network, port) =
             self.networks.iter().find_map(|(vni, network)| Some((*vni, network.ports.get(&id)?)))?;
-        (port.is_there() && self.enabled(network).is_some()).then_some(Party { network, id, port })
+        (port.is_active() && self.enabled_network(network).is_some()).then_some(ActivePort {
+            network,
+            id,
+            port,
+        })
     }
 
-    /// A network, if packets pass there.
-    pub(crate) fn enabled(&self, vni: Vni) -> Option<&Arc<Network>> {
+    pub(crate) fn enabled_network(&self, vni: Vni) -> Option<&Arc<Network>> {
         self.networks.get(&vni).filter(|network| network.is_enabled)
     }
 
-    /// Whether a machine gets packets at an address. Of machines without ports, nothing is known.
-    pub(crate) fn is_machine(&self, address: IpAddr) -> bool {
+    /// Returns whether `address` is a node's tunnel address. The model knows only nodes that have ports.
+    pub(crate) fn is_node_address(&self, address: IpAddr) -> bool {
         let mut ports = self.networks.values().flat_map(|network| network.ports.values());
         ports.any(|port| port.machine == Some(address))
     }
 
-    /// Who has an address in a network.
-    pub(crate) fn holder(&self, vni: Vni, address: IpAddr) -> Option<Holder<'_>> {
-        let network = self.enabled(vni)?;
+    /// Returns the owner of an address in a network.
+    pub(crate) fn owner(&self, vni: Vni, address: IpAddr) -> Option<Owner<'_>> {
+        let network = self.enabled_network(vni)?;
         if network.gateways.contains(&address) || address == Mac::NETWORK.link_local() {
-            return Some(Holder::Gateway);
+            return Some(Owner::Gateway);
         }
         if let Some(float) = network.floats.get(&address) {
-            return Some(Holder::Float(*float));
+            return Some(Owner::FloatingIp(*float));
         }
         let mut ports = network.ports.iter();
-        let (id, port) = ports.find(|(_, port)| port.is_there() && port.addresses.contains(&address))?;
-        Some(Holder::Port(Party { network: vni, id: *id, port }))
+        let (id, port) = ports.find(|(_, port)| port.is_active() && port.addresses.contains(&address))?;
+        Some(Owner::Port(ActivePort { network: vni, id: *id, port }))
     }
 
-    /// The route of a network that what is for an address takes.
+    /// Returns the network's longest matching route for `address`.
     pub(crate) fn route(&self, vni: Vni, address: IpAddr) -> Option<(IpNet, Hop)> {
         if addresses::is_link_local(address) {
             return None;
         }
-        let routes = self.enabled(vni)?.routes.iter().filter(|(prefix, _)| prefix.contains(&address));
+        let routes = self.enabled_network(vni)?.routes.iter().filter(|(prefix, _)| prefix.contains(&address));
         routes.max_by_key(|(prefix, _)| prefix.prefix_len()).map(|(prefix, hop)| (*prefix, *hop))
     }
 
-    /// The port that has an address as its own, as it is known in a network: there, or where its routes lead.
-    pub(crate) fn known(&self, vni: Vni, address: IpAddr) -> Option<Party<'_>> {
-        let holder = self.holder(vni, address).or_else(|| match self.route(vni, address)?.1 {
-            Hop::Network(next) | Hop::Outside { network: next, .. } => self.holder(next, address),
+    /// Finds the port whose fixed IP is `address`, in the network `vni` or in the one that its route points
+    /// to.
+    pub(crate) fn resolve_port(&self, vni: Vni, address: IpAddr) -> Option<ActivePort<'_>> {
+        let owner = self.owner(vni, address).or_else(|| match self.route(vni, address)?.1 {
+            Hop::Network(next) | Hop::Outside { network: next, .. } => self.owner(next, address),
             Hop::Port(_) => None,
         });
-        match holder? {
-            Holder::Port(party) => Some(party),
-            Holder::Gateway | Holder::Float(_) => None,
+        match owner? {
+            Owner::Port(port) => Some(port),
+            Owner::Gateway | Owner::FloatingIp(_) => None,
         }
     }
 
-    /// Whether a network takes a sender of another one, `home`, for somebody else: there, what is for the sender's address goes elsewhere.
-    pub(crate) fn is_mistaken(&self, vni: Vni, home: Vni, from: IpAddr) -> bool {
-        self.holder(vni, from).is_some()
+    /// Returns whether the network `vni` would send traffic for `from` somewhere other than `source_network`,
+    /// and so misidentify the sender.
+    pub(crate) fn fails_reverse_path(&self, vni: Vni, source_network: Vni, from: IpAddr) -> bool {
+        self.owner(vni, from).is_some()
             || match self.route(vni, from) {
-                Some((_, Hop::Network(next))) => next != home,
+                Some((_, Hop::Network(next))) => next != source_network,
                 Some((_, Hop::Outside { network, .. })) => {
-                    network != home && self.holder(network, from).is_some()
+                    network != source_network && self.owner(network, from).is_some()
                 }
                 Some((_, Hop::Port(_))) | None => false,
             }
     }
 
-    /// Where a packet arrives that somebody in a network sends. `route` becomes the one that it takes, even if that leads to nobody.
-    pub(crate) fn arrival(
+    /// Routes a packet sent in the network `start`. Sets `route` to the matching route, even if the
+    /// destination turns out to be unreachable.
+    pub(crate) fn route_packet(
         &self,
         start: Vni,
         (from, to): (IpAddr, IpAddr),
         route: &mut Option<(Vni, IpNet)>,
-    ) -> Option<Arrival<'_>> {
-        if let Some(holder) = self.holder(start, to) {
-            return self.reached(start, holder, (from, to));
+    ) -> Option<Delivery<'_>> {
+        if let Some(owner) = self.owner(start, to) {
+            return self.deliver_to_owner(start, owner, (from, to));
         }
         let (prefix, hop) = self.route(start, to)?;
         *route = Some((start, prefix));
         match hop {
-            Hop::Port(address) => self.forwarder(start, address, (from, to)),
-            Hop::Network(next) => match self.holder(next, to) {
-                Some(holder) => self.reached(next, holder, (from, to)),
+            Hop::Port(address) => self.deliver_to_next_hop(start, address, (from, to)),
+            Hop::Network(next) => match self.owner(next, to) {
+                Some(owner) => self.deliver_to_owner(next, owner, (from, to)),
                 None => {
                     // A router's routes lead to ports of the networks that it connects.
                     let (prefix, hop) = self.route(next, to)?;
                     let Hop::Port(address) = hop else { return None };
                     *route = Some((next, prefix));
-                    self.forwarder(next, address, (from, to))
+                    self.deliver_to_next_hop(next, address, (from, to))
                 }
             },
-            Hop::Outside { network, from: shared } => {
-                let routed =
-                    self.route(network, from).filter(|(_, back)| *back == Hop::Network(start)).map(|_| from);
+            Hop::Outside { network, from: snat_ip } => {
+                let routed = self
+                    .route(network, from)
+                    .filter(|(_, return_hop)| *return_hop == Hop::Network(start))
+                    .map(|_| from);
                 let from = if network == start {
                     from
                 } else {
-                    self.float(network, start, from).or(shared).or(routed)?
+                    self.floating_ip(network, start, from).or(snat_ip).or(routed)?
                 };
-                match self.holder(network, to) {
-                    Some(holder) => self.reached(network, holder, (from, to)),
-                    None => {
-                        self.enabled(network).map(|_| Arrival { network, place: Place::Outside, from, to })
-                    }
+                match self.owner(network, to) {
+                    Some(owner) => self.deliver_to_owner(network, owner, (from, to)),
+                    None => self.enabled_network(network).map(|_| Delivery {
+                        network,
+                        target: Target::Outside,
+                        from,
+                        to,
+                    }),
                 }
             }
         }
     }
 
-    fn reached<'a>(
+    fn deliver_to_owner<'a>(
         &'a self,
         network: Vni,
-        holder: Holder<'a>,
+        owner: Owner<'a>,
         (from, to): (IpAddr, IpAddr),
-    ) -> Option<Arrival<'a>> {
-        match holder {
-            Holder::Port(party) => Some(Arrival { network, place: Place::Port(party), from, to }),
-            Holder::Gateway => Some(Arrival { network, place: Place::Gateway, from, to }),
-            Holder::Float(Float { network, address }) => {
-                let Some(Holder::Port(party)) = self.holder(network, address) else { return None };
-                Some(Arrival { network, place: Place::Port(party), from, to: address })
+    ) -> Option<Delivery<'a>> {
+        match owner {
+            Owner::Port(port) => Some(Delivery { network, target: Target::Port(port), from, to }),
+            Owner::Gateway => Some(Delivery { network, target: Target::Gateway, from, to }),
+            Owner::FloatingIp(Float { network, address }) => {
+                let Some(Owner::Port(port)) = self.owner(network, address) else { return None };
+                Some(Delivery { network, target: Target::Port(port), from, to: address })
             }
         }
     }
 
-    /// A port that gets what is for others.
-    fn forwarder(&self, network: Vni, address: IpAddr, (from, to): (IpAddr, IpAddr)) -> Option<Arrival<'_>> {
-        let Some(Holder::Port(party)) = self.holder(network, address) else { return None };
-        Some(Arrival { network, place: Place::Port(party), from, to })
+    /// Delivers to the forwarding port at `address`, leaving the packet's destination unchanged.
+    fn deliver_to_next_hop(
+        &self,
+        network: Vni,
+        address: IpAddr,
+        (from, to): (IpAddr, IpAddr),
+    ) -> Option<Delivery<'_>> {
+        let Some(Owner::Port(port)) = self.owner(network, address) else { return None };
+        Some(Delivery { network, target: Target::Port(port), from, to })
     }
 
-    /// The floating IP that somebody has in an external network.
-    fn float(&self, external: Vni, network: Vni, address: IpAddr) -> Option<IpAddr> {
+    /// Returns the floating IP in `external` that maps to `address` in `network`.
+    fn floating_ip(&self, external: Vni, network: Vni, address: IpAddr) -> Option<IpAddr> {
         let target = Float { network, address };
-        self.enabled(external)?
+        self.enabled_network(external)?
             .floats
             .iter()
             .find(|(_, float)| **float == target)

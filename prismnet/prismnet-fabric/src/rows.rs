@@ -1,7 +1,7 @@
-//! The tables by which the kernel's program works, as this crate makes them and `prismnet-ebpf` writes them.
+//! The rows of the eBPF program's tables. This crate computes them and `prismnet-ebpf` writes them.
 //!
-//! Numbers of sets and lists are made of what they stand for. So they are the same on every machine and after every restart, and a row is never
-//! read with another meaning than it was written with.
+//! Set and list numbers are hashes of their contents. They are therefore the same on every node and across
+//! restarts, and a number never changes its meaning.
 
 #[cfg(test)]
 mod interpreted;
@@ -16,120 +16,122 @@ use uuid::Uuid;
 
 use crate::{Direction, Family, Mac, Vni};
 
-/// A set of security groups; 0: none, and no rules count (port security is off).
+/// Identifies a set of security groups. 0 means that port security is off.
 pub type SetNumber = u64;
-/// What may be sent to somebody: protocols and ports.
+/// Identifies a list of allowed protocols and ports.
 pub type ListNumber = u64;
 /// The last 8 bytes of a rule's id.
 pub type RuleNumber = u64;
 
-/// What rows belong to. Those of one part come and go together.
+/// The owner of a group of rows. A part's rows are added and removed together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Part {
-    /// The machine itself.
+    /// The local node.
     Machine,
     /// A set of security groups.
     Set(SetNumber),
     /// A network and its routes.
     Network(Vni),
-    /// Some of its ports that follow each other, by the id of the first one.
+    /// A chunk of a network's ports, identified by its first port's ID.
     Ports(Vni, Uuid),
 }
 
-/// Rows of all tables. No two parts have the same one.
+/// Rows for all tables. No row belongs to two parts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Rows {
-    /// The rule that allows something of a list.
+    /// The entries of each list, with the rule that allows them.
     pub services: BTreeMap<Service, RuleNumber>,
-    /// What may be sent to or by an address. The longest prefix counts, so it has all that shorter ones allow.
+    /// The list of allowed traffic for each remote prefix. The longest prefix wins, so its list includes
+    /// those of shorter prefixes.
     pub remotes: BTreeMap<Remote, ListNumber>,
-    /// What may be sent to or by ports in a set of groups.
+    /// The list of allowed traffic for each remote set of security groups.
     pub peers: BTreeMap<Peer, ListNumber>,
-    /// Interfaces of the machine's own.
+    /// The indexes of the node's own interfaces.
     pub interfaces: BTreeMap<Role, u32>,
-    /// Machines whose packets count, by their addresses.
+    /// The addresses of the nodes from which overlay packets are accepted.
     pub machines: BTreeSet<IpAddr>,
-    /// Which ports other machines give out of addresses that several guests share outside, by blocks: block 1 has those from 64 to 127.
+    /// The blocks of SNAT ports that other nodes own. Block 1 covers ports 64 to 127.
     pub blocks: BTreeMap<u32, Block>,
     /// Networks that are enabled.
     pub networks: BTreeMap<Vni, Site>,
-    /// Where what is for nobody in a network goes. The longest prefix counts.
-    pub routes: BTreeMap<(Vni, IpNet), Way>,
-    /// Who has an address in a network.
+    /// Routes for destinations that have no endpoint in the network. The longest prefix wins.
+    pub routes: BTreeMap<(Vni, IpNet), NextHop>,
+    /// The owner of each address in each network.
     pub endpoints: BTreeMap<(Vni, IpAddr), Endpoint>,
-    /// From which addresses a port may send beside its own; by its interface. `None`: with its own MAC address.
+    /// Additional allowed source prefixes, by the port's interface index. A MAC address of `None` means the
+    /// port's own.
     pub sources: BTreeMap<(u32, IpNet, Option<Mac>), ()>,
-    /// Ports that are plugged in here, by their interfaces.
+    /// Locally attached ports, by interface index.
     pub ports: BTreeMap<u32, Port>,
 }
 
-/// What an interface of the machine's own is for.
+/// The purpose of one of the node's own interfaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Packets between machines (VXLAN).
+    /// Carries VXLAN traffic between nodes.
     Overlay,
-    /// What guests ask the network itself: DHCP, router advertisements, names, metadata.
+    /// Connects to the guest services: DHCP, router advertisements, DNS and metadata.
     Services,
 }
 
-/// What a packet is for.
+/// A list entry: a protocol and a prefix of destination ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Service {
-    /// The list that it is in.
+    /// The list that contains the entry.
     pub list: ListNumber,
-    /// `None`: all protocols.
+    /// The IP protocol number, or `None` for all protocols.
     pub protocol: Option<u8>,
-    /// Ports that begin with the same `bits`; the others are 0.
+    /// The port prefix. All bits after the first `bits` are 0.
     pub port: u16,
-    /// How many of its 16 bits count.
+    /// The prefix length, at most 16.
     pub bits: u8,
 }
 
-/// Somebody at the other end, by address.
+/// The key that matches a peer by address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Remote {
-    /// That of the port whose rules are asked.
+    /// The security group set of the port whose rules apply.
     pub set: SetNumber,
-    /// Seen from that port.
+    /// The direction relative to that port.
     pub direction: Direction,
-    /// Of the family of its address.
+    /// The peer's prefix, which also determines the address family.
     pub prefix: IpNet,
 }
 
-/// Somebody at the other end, by security groups.
+/// The key that matches a peer by its security groups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
-    /// That of the port whose rules are asked.
+    /// The security group set of the port whose rules apply.
     pub set: SetNumber,
-    /// Seen from that port.
+    /// The direction relative to that port.
     pub direction: Direction,
-    /// That of the packet.
+    /// The packet's address family.
     pub family: Family,
-    /// That of the other end.
+    /// The peer's security group set.
     pub other: SetNumber,
 }
 
-/// Ports that another machine gives out.
+/// A block of SNAT ports owned by another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Block {
-    /// Where it gets packets, and so the answers to these ports.
+    /// The owner's tunnel address, to which replies for these ports are forwarded.
     pub machine: IpAddr,
-    /// The block of this machine's own that is asked in its place; 0: there is none.
+    /// The local block to allocate from instead, or 0 if this node has none.
     pub instead: u32,
 }
 
-/// A network, on this machine.
+/// A network's settings on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Site {
-    /// Most bytes of an IP packet.
+    /// The maximum size of an IP packet in bytes.
     pub mtu: u16,
-    /// Where the rest of the network is, if it is one of the outside.
+    /// The uplink interface index, for an external or physical network.
     pub interface: Option<u32>,
 }
 
-/// Where packets for others go on.
+/// A route's next hop: the table form of [`crate::Hop`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum NextHop {
     /// [`crate::Hop::Network`].
     Network(Vni),
     /// [`crate::Hop::Port`].
@@ -138,58 +140,59 @@ pub enum Way {
     Outside {
         /// The external network.
         network: Vni,
-        /// The address that senders get who have no floating IP there, or the next router of the external network itself.
+        /// The SNAT address for senders without a floating IP. In the external network's own routes, the
+        /// upstream gateway.
         from: Option<IpAddr>,
     },
 }
 
-/// Who has an address.
+/// The owner of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Endpoint {
-    /// A port here.
+    /// A port on this node.
     Here {
-        /// The machine's end of it.
+        /// The index of the host-side interface.
         interface: u32,
-        /// The port's.
+        /// The port's MAC address.
         mac: Mac,
-        /// Its security groups.
+        /// The port's security group set.
         set: SetNumber,
-        /// Its other end is an interface in a network namespace, and not a virtual machine's.
+        /// Whether the guest is a network namespace rather than a virtual machine.
         is_namespace: bool,
     },
-    /// A port at another machine.
+    /// A port on another node.
     There {
-        /// Where that machine gets packets.
+        /// That node's tunnel address.
         machine: IpAddr,
-        /// The port's.
+        /// The port's MAC address.
         mac: Mac,
-        /// Its security groups.
+        /// The port's security group set.
         set: SetNumber,
     },
-    /// The network itself, which answers pings.
+    /// A gateway address, at which the data path replies to pings.
     Gateway,
     /// A floating IP.
     Float {
-        /// The network of the port that has it.
+        /// The target port's network.
         network: Vni,
-        /// The port's address there.
+        /// The target port's fixed IP.
         address: IpAddr,
     },
 }
 
-/// A port that is plugged in here.
+/// A port attached to this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Port {
-    /// The network that it is in.
+    /// The port's network.
     pub network: Vni,
-    /// Its own address on Ethernet.
+    /// The port's MAC address.
     pub mac: Mac,
-    /// Its security groups.
+    /// The port's security group set.
     pub set: SetNumber,
-    /// The first one of its addresses. All others are in [`Rows::sources`], as those of IPv6 are.
+    /// The first IPv4 address. Any others are in [`Rows::sources`].
     pub ipv4: Option<Ipv4Addr>,
-    /// The first one of IPv6.
+    /// The first IPv6 address. Any others are in [`Rows::sources`].
     pub ipv6: Option<Ipv6Addr>,
-    /// Its flows are not written down.
+    /// Whether flow logs are disabled for the port.
     pub is_unrecorded: bool,
 }

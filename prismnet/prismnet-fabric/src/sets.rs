@@ -1,4 +1,4 @@
-//! Numbers that stand for something, by what it is: the same on every machine, and after every restart.
+//! Content-derived identifiers, which are the same on every node and across restarts.
 
 use std::collections::BTreeSet;
 
@@ -7,29 +7,31 @@ use uuid::Uuid;
 
 use crate::rows::SetNumber;
 
-/// What a number is made of. Nobody finds two things that give the same one by chance.
-pub(crate) struct Seal(Sha256);
+/// Derives a 64-bit identifier with SHA-256, which makes accidental collisions negligible.
+pub(crate) struct IdHasher(Sha256);
 
-/// The number of a port's security groups. `None`: 0; a port that is in none has rules all the same, which allow nothing.
+/// Returns the number of a port's set of security groups. `None` (port security off) gives 0. The empty set
+/// has a non-zero number, and allows nothing.
 pub fn set_number(groups: Option<&BTreeSet<Uuid>>) -> SetNumber {
     let Some(groups) = groups else { return 0 };
-    let mut seal = Seal::new(b"set ");
-    groups.iter().for_each(|group| seal.add(group.as_bytes()));
-    seal.number()
+    let mut hasher = IdHasher::new(b"set ");
+    groups.iter().for_each(|group| hasher.update(group.as_bytes()));
+    hasher.finish()
 }
 
-impl Seal {
-    /// `kind`: things of two kinds never have the same number. All that is added to those of one has the same length.
+impl IdHasher {
+    /// `kind` provides domain separation. Inputs are not delimited, so each kind must use fixed-length
+    /// fields.
     pub(crate) fn new(kind: &[u8; 4]) -> Self {
         Self(Sha256::new_with_prefix(kind))
     }
 
-    pub(crate) fn add(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// Never 0, which stands for nothing.
-    pub(crate) fn number(self) -> u64 {
+    /// Never returns 0, which is reserved for "none".
+    pub(crate) fn finish(self) -> u64 {
         let digest: [u8; 32] = self.0.finalize().into();
         let [a, b, c, d, e, f, g, h, ..] = digest;
         u64::from_be_bytes([a, b, c, d, e, f, g, h]).max(1)
@@ -41,14 +43,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_set_of_groups_has_a_number_of_its_own() {
-        let [one, other] = [1, 2].map(Uuid::from_u128);
-        let sets =
-            [BTreeSet::new(), BTreeSet::from([one]), BTreeSet::from([other]), BTreeSet::from([one, other])];
+    fn set_numbers_are_distinct_and_stable() {
+        let first = Uuid::from_u128(1);
+        let second = Uuid::from_u128(2);
+        let sets = [
+            BTreeSet::new(),
+            BTreeSet::from([first]),
+            BTreeSet::from([second]),
+            BTreeSet::from([first, second]),
+        ];
         let numbers: BTreeSet<_> = sets.iter().map(|set| set_number(Some(set))).collect();
         assert_eq!(numbers.len(), sets.len());
         assert!(!numbers.contains(&set_number(None)));
-        // Programs of all versions must agree, or a machine would refuse what another one lets out.
+        // The number must be the same in all versions, or one node would deny traffic that another allows.
         assert_eq!(set_number(Some(&sets[3])), 0x62a2_b7a9_b800_8d93);
     }
 }

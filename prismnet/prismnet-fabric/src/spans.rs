@@ -1,19 +1,20 @@
-//! Ranges of ports, as a table has them that looks for the longest prefix.
+//! Splits port ranges into prefixes for a longest-prefix-match table.
 
 use std::{iter, ops::RangeInclusive};
 
-/// The fewest spans that make up a range: the first port of each, and how many of its 16 bits all ports of the span share.
-pub(crate) fn spans(ports: &RangeInclusive<u16>) -> impl Iterator<Item = (u16, u8)> + use<> {
-    let (mut first, last) = (u32::from(*ports.start()), u32::from(*ports.end()));
+/// Returns the fewest prefixes that cover a range exactly, each as its first port and prefix length.
+pub(crate) fn port_prefixes(ports: &RangeInclusive<u16>) -> impl Iterator<Item = (u16, u8)> + use<> {
+    let mut first = u32::from(*ports.start());
+    let last = u32::from(*ports.end());
     iter::from_fn(move || {
         if first > last {
             return None;
         }
-        // As large as its first port lets it be, and as what is left.
-        let free = first.trailing_zeros().min((last - first + 1).ilog2());
-        let span = (u16::try_from(first).ok()?, u8::try_from(16 - free).ok()?);
-        first += 1 << free;
-        Some(span)
+        // Take the largest prefix that the first port's alignment and the remaining range allow.
+        let free_bits = first.trailing_zeros().min((last - first + 1).ilog2());
+        let prefix = (u16::try_from(first).ok()?, u8::try_from(16 - free_bits).ok()?);
+        first += 1 << free_bits;
+        Some(prefix)
     })
 }
 
@@ -22,23 +23,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_is_made_up_of_few_spans() {
-        let all = |ports| spans(&ports).collect::<Vec<_>>();
-        assert_eq!(all(0..=65535), [(0, 0)]);
-        assert_eq!(all(443..=443), [(443, 16)]);
-        assert_eq!(all(1000..=1023), [(1000, 13), (1008, 12)]);
-        assert_eq!(all(65535..=65535), [(65535, 16)]);
-        assert_eq!(all(1..=65534).len(), 30);
-        let (first, last) = (2, 1);
-        assert!(all(first..=last).is_empty());
+    fn range_splits_into_fewest_prefixes() {
+        let split = |ports| port_prefixes(&ports).collect::<Vec<_>>();
+        assert_eq!(split(0..=65535), [(0, 0)]);
+        assert_eq!(split(443..=443), [(443, 16)]);
+        assert_eq!(split(1000..=1023), [(1000, 13), (1008, 12)]);
+        assert_eq!(split(65535..=65535), [(65535, 16)]);
+        assert_eq!(split(1..=65534).len(), 30);
+        let first = 2;
+        let last = 1;
+        assert!(split(first..=last).is_empty());
     }
 
     #[test]
-    fn spans_have_the_ports_of_their_range_and_no_others() {
+    fn prefixes_cover_range_exactly() {
         for (first, last) in [(0, 0), (1, 6), (7, 4099), (32768, 65535), (5, 65534), (0, 32768)] {
-            let ports = spans(&(first..=last)).flat_map(|(port, bits)| {
-                let others = u16::MAX.checked_shr(bits.into()).unwrap_or(0);
-                port..=port | others
+            let ports = port_prefixes(&(first..=last)).flat_map(|(port, bits)| {
+                let low_bits = u16::MAX.checked_shr(bits.into()).unwrap_or(0);
+                port..=port | low_bits
             });
             assert!(ports.eq(first..=last), "{first} to {last}");
         }

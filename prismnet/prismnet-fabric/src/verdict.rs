@@ -7,45 +7,46 @@ use uuid::Uuid;
 
 use crate::{Reason, Vni};
 
-/// What becomes of a packet.
+/// The model's decision on a packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// A port gets it.
+    /// Delivered to a port.
     Delivered {
         /// The port's id.
         to: Uuid,
         /// The port's network.
         network: Vni,
     },
-    /// It leaves the cloud.
+    /// Sent out of the cloud.
     Outside {
-        /// The external network by which it does.
+        /// The external network used.
         network: Vni,
-        /// The sender's address, as those outside see it.
+        /// The source address after NAT.
         from: IpAddr,
     },
-    /// The network itself answers: a question for a MAC address, or a ping.
+    /// Answered by the data path itself: an ARP request, a neighbour solicitation or a ping.
     Answered,
-    /// It is for DHCP, router advertisements, names or metadata.
+    /// Passed to the guest services: DHCP, router advertisements, DNS or metadata.
     Services,
-    /// It says nothing that the network needs to know.
+    /// Discarded silently, because it needs no action.
     Ignored,
-    /// Nobody gets it.
+    /// Dropped for this reason.
     Dropped(Reason),
 }
 
-/// What becomes of a packet, and by what.
+/// A verdict with the route and rules that determined it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Explanation {
-    /// What becomes of it.
+    /// The decision on the packet.
     pub verdict: Verdict,
-    /// The route that it takes, with the network that has it. `None`: it needs none, or there is none.
+    /// The matching route and its network. `None` if no route was needed or none matched.
     pub route: Option<(Vni, IpNet)>,
-    /// Who gets it, or would get it if nothing else stopped it: the network and the port.
+    /// The destination network and port, even if a later check dropped the packet.
     pub receiver: Option<(Vni, Uuid)>,
-    /// The rule by which the sender's port lets it out. Of an answer, it is the one that has let the question in. `None`: none does, or none
-    /// was asked.
+    /// The rule that allowed the packet at the sender. For a reply, this is the ingress rule that allowed the
+    /// request. `None` if no rule matched or none was evaluated.
     pub egress: Option<Uuid>,
-    /// The rule by which the receiver's port lets it in. Of an answer, it is the one that has let the question out.
+    /// The rule that allowed the packet at the receiver. For a reply, this is the egress rule that allowed
+    /// the request.
     pub ingress: Option<Uuid>,
 }

@@ -1,7 +1,8 @@
-//! Networks for examples, and packets in them.
+//! The test topology and packet builders.
 //!
-//! Network 1 has the ports 10, 11 and 12, and network 2 the ports 20 and 21; a router connects them. Port 12 has no port security. Network 3 has
-//! a port 30 with the address of port 10, and leads nowhere. By network 4, port 10 has a floating IP, and others share an address.
+//! Network 1 has ports 10, 11 and 12, and network 2 has ports 20 and 21; a router connects them. Port 12 has
+//! port security off. Network 3 is isolated, and its port 30 has the same addresses as port 10. In external
+//! network 4, port 10 has a floating IP and other ports share an SNAT address.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,13 +17,14 @@ use prismnet_fabric::{
 };
 use uuid::Uuid;
 
-/// The security group that all ports are in but port 12. Its rules let out everything, and let in pings and what is for port 80 of TCP, by IPv4.
+/// The security group of all ports except port 12. It allows all egress, and IPv4 ingress for pings and TCP
+/// port 80.
 pub(crate) const GROUP: Uuid = id(100);
-pub(crate) const ALL: RangeInclusive<u16> = 0..=u16::MAX;
+pub(crate) const ALL_PORTS: RangeInclusive<u16> = 0..=u16::MAX;
 
-pub(crate) fn town() -> Fabric {
+pub(crate) fn topology() -> Fabric {
     let outside = |from| Hop::Outside { network: 4, from: Some(address(from)) };
-    let one = [
+    let first_routes = [
         ("10.0.1.0/24", Hop::Network(1)),
         ("10.0.2.0/24", Hop::Network(2)),
         ("10.9.0.0/16", Hop::Network(2)),
@@ -30,26 +32,31 @@ pub(crate) fn town() -> Fabric {
         ("0.0.0.0/0", outside("203.0.113.1")),
         ("::/0", outside("2001:db8::1")),
     ];
-    let two = [("10.0.1.0/24", Hop::Network(1)), ("10.9.0.0/16", Hop::Port(address("10.0.2.21")))];
-    let mut first = network(&[(10, 1), (11, 1), (12, 1)], &one);
+    let second_routes = [("10.0.1.0/24", Hop::Network(1)), ("10.9.0.0/16", Hop::Port(address("10.0.2.21")))];
+    let mut first = network(&[(10, 1), (11, 1), (12, 1)], &first_routes);
     first.gateways = BTreeSet::from(["10.0.1.1", "fd00:1::1"].map(address));
     let mut external = network(&[], &[]);
     external.floats.insert(address("203.0.113.10"), Float { network: 1, address: address("10.0.1.10") });
     let rules = vec![
-        rule(200, Direction::Egress, None, ALL, "0.0.0.0/0"),
-        rule(201, Direction::Egress, None, ALL, "::/0"),
+        rule(200, Direction::Egress, None, ALL_PORTS, "0.0.0.0/0"),
+        rule(201, Direction::Egress, None, ALL_PORTS, "::/0"),
         rule(202, Direction::Ingress, Some(6), 80..=80, "0.0.0.0/0"),
         rule(203, Direction::Ingress, Some(1), 8 << 8..=8 << 8, "0.0.0.0/0"),
     ];
-    let networks =
-        [(1, first), (2, network(&[(20, 2), (21, 2)], &two)), (3, network(&[(30, 1)], &[])), (4, external)];
+    let networks = [
+        (1, first),
+        (2, network(&[(20, 2), (21, 2)], &second_routes)),
+        (3, network(&[(30, 1)], &[])),
+        (4, external),
+    ];
     Fabric {
         networks: networks.into_iter().map(|(vni, network)| (vni, Arc::new(network))).collect(),
         groups: BTreeMap::from([(GROUP, Arc::new(Group { rules }))]),
     }
 }
 
-/// Ports have their numbers as the last part of their addresses; with each, the subnet that it is in. But port 30 is another port 10.
+/// Builds a network from `(port number, subnet)` pairs. The port number is the host part of the port's
+/// addresses, except that port 30 duplicates port 10.
 fn network(ports: &[(u8, u8)], routes: &[(&str, Hop)]) -> Network {
     let port = |(number, subnet): &(u8, u8)| {
         let host = if *number == 30 { 10 } else { *number };
@@ -77,7 +84,7 @@ fn network(ports: &[(u8, u8)], routes: &[(&str, Hop)]) -> Network {
     }
 }
 
-/// For whoever has an address in a prefix.
+/// Builds a rule whose remote is `prefix`.
 pub(crate) fn rule(
     number: u128,
     direction: Direction,
@@ -90,7 +97,7 @@ pub(crate) fn rule(
     Rule { id: id(number), direction, family, protocol, ports, remote }
 }
 
-/// Of a port, a security group or a rule.
+/// Returns the ID of a port, security group or rule.
 pub(crate) const fn id(number: u128) -> Uuid {
     Uuid::from_u128(number)
 }
@@ -99,12 +106,11 @@ pub(crate) fn address(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// That of a port.
 pub(crate) fn mac(port: u8) -> Mac {
     Mac([0x0a, 0x50, 0x4e, 0, 1, port])
 }
 
-pub(crate) fn change(fabric: &mut Fabric, vni: Vni, change: impl FnOnce(&mut Network)) {
+pub(crate) fn change_network(fabric: &mut Fabric, vni: Vni, change: impl FnOnce(&mut Network)) {
     change(Arc::make_mut(fabric.networks.get_mut(&vni).unwrap()));
 }
 
@@ -126,12 +132,12 @@ pub(crate) fn icmp(kind: u8) -> Payload {
     Payload::Icmp { kind, code: 0, identifier: 7 }
 }
 
-/// A frame as a port should send it.
+/// Builds a frame with the port's correct MAC addresses.
 pub(crate) fn frame(port: u8, content: Content) -> Packet {
     Packet { from: mac(port), to: Mac::NETWORK, vlan: None, content }
 }
 
-/// What becomes of a packet that a port sends.
+/// Returns the verdict on a packet sent by `port`.
 pub(crate) fn send(fabric: &Fabric, port: u8, ip: Ip, flows: &mut Flows) -> Verdict {
     fabric.judge(id(port.into()), &frame(port, Content::Ip(ip)), flows)
 }

@@ -1,4 +1,4 @@
-//! Frames that are not for other guests, or are none of those that a guest may send.
+//! Tests of control traffic and of invalid or spoofed frames.
 
 use std::{
     net::{Ipv4Addr, Ipv6Addr},
@@ -7,13 +7,13 @@ use std::{
 
 use prismnet_fabric::{Arp, Content, Flows, Ip, Mac, Packet, Payload, Reason, Verdict};
 
-use crate::fixture::{change, frame, icmp, id, ip, mac, tcp, town};
+use crate::fixture::{change_network, frame, icmp, id, ip, mac, tcp, topology};
 
-/// Port 10 sends each frame; what becomes of it?
+/// Sends each frame from port 10 and asserts its verdict.
 fn check(cases: impl IntoIterator<Item = (Packet, Verdict)>) {
-    let town = town();
+    let fabric = topology();
     for (packet, expected) in cases {
-        assert_eq!(town.judge(id(10), &packet, &mut Flows::default()), expected, "{packet:?}");
+        assert_eq!(fabric.judge(id(10), &packet, &mut Flows::default()), expected, "{packet:?}");
     }
 }
 
@@ -30,30 +30,32 @@ fn neighbor(is_question: bool, from: &str, target: &str, mac: Mac) -> Ip {
 }
 
 #[test]
-fn what_is_no_packet_of_the_port_is_dropped() {
-    let good = frame(10, Content::Ip(tcp("10.0.1.10", "10.0.1.11", 80)));
+fn invalid_frames_are_dropped() {
+    let valid = frame(10, Content::Ip(tcp("10.0.1.10", "10.0.1.11", 80)));
     check([
-        (good.clone(), Verdict::Delivered { to: id(11), network: 1 }),
-        (Packet { vlan: Some(0), ..good.clone() }, Verdict::Dropped(Reason::Tagged)),
+        (valid.clone(), Verdict::Delivered { to: id(11), network: 1 }),
+        (Packet { vlan: Some(0), ..valid.clone() }, Verdict::Dropped(Reason::Tagged)),
         (frame(10, Content::CutOff), Verdict::Dropped(Reason::Malformed)),
         (frame(10, Content::Other(0x88cc)), Verdict::Dropped(Reason::NoIp)),
-        (Packet { from: mac(11), ..good.clone() }, Verdict::Dropped(Reason::SpoofedMac)),
-        (Packet { to: Mac([0xff; 6]), ..good.clone() }, Verdict::Dropped(Reason::Multicast)),
+        (Packet { from: mac(11), ..valid.clone() }, Verdict::Dropped(Reason::SpoofedMac)),
+        (Packet { to: Mac([0xff; 6]), ..valid.clone() }, Verdict::Dropped(Reason::Multicast)),
     ]);
-    let mut town = town();
-    assert_eq!(town.judge(id(99), &good, &mut Flows::default()), Verdict::Dropped(Reason::NoPort));
-    change(&mut town, 1, |network| network.is_enabled = false);
-    assert_eq!(town.judge(id(10), &good, &mut Flows::default()), Verdict::Dropped(Reason::NoPort));
+    let mut fabric = topology();
+    assert_eq!(fabric.judge(id(99), &valid, &mut Flows::default()), Verdict::Dropped(Reason::NoPort));
+    change_network(&mut fabric, 1, |network| network.is_enabled = false);
+    assert_eq!(fabric.judge(id(10), &valid, &mut Flows::default()), Verdict::Dropped(Reason::NoPort));
 }
 
 #[test]
-fn the_network_has_all_addresses_but_those_of_who_asks() {
-    let (own, other, nobody) = ([10, 0, 1, 10], [10, 0, 1, 11], [10, 0, 1, 99]);
+fn proxy_arp_replies_except_for_own_address() {
+    let own = [10, 0, 1, 10];
+    let other = [10, 0, 1, 11];
+    let unassigned = [10, 0, 1, 99];
     let cases = [
         (arp(own, other), Verdict::Answered),
         (arp(own, [169, 254, 169, 254]), Verdict::Answered),
-        // A route leads there.
-        (arp(own, nobody), Verdict::Answered),
+        // The address matches a route.
+        (arp(own, unassigned), Verdict::Answered),
         (arp(own, [169, 254, 7, 7]), Verdict::Ignored),
         (arp(own, own), Verdict::Ignored),
         (arp([0; 4], own), Verdict::Ignored),
@@ -66,32 +68,35 @@ fn the_network_has_all_addresses_but_those_of_who_asks() {
 }
 
 #[test]
-fn neighbour_discovery_is_the_same_and_guests_are_no_routers() {
-    let (own, other, itself) = ("fd00:1::10", "fd00:1::11", "fe80::7");
+fn neighbour_discovery_is_proxied_and_rogue_routers_are_dropped() {
+    let own = "fd00:1::10";
+    let other = "fd00:1::11";
+    let link_local = "fe80::7";
     let spoofed = Verdict::Dropped(Reason::SpoofedNeighbor);
     let cases = [
         (neighbor(true, own, other, mac(10)), Verdict::Answered),
-        (neighbor(true, itself, "fe80::850:4eff:fe00:1", mac(10)), Verdict::Answered),
-        // They look for duplicates of what they give themselves.
-        (neighbor(true, "::", itself, mac(10)), Verdict::Ignored),
+        (neighbor(true, link_local, "fe80::850:4eff:fe00:1", mac(10)), Verdict::Answered),
+        // Duplicate address detection.
+        (neighbor(true, "::", link_local, mac(10)), Verdict::Ignored),
         (neighbor(true, "::", own, mac(10)), Verdict::Ignored),
         (neighbor(false, own, own, mac(10)), Verdict::Ignored),
         (neighbor(false, own, other, mac(10)), spoofed),
         (neighbor(true, other, own, mac(10)), spoofed),
         (neighbor(true, own, other, mac(11)), spoofed),
-        (ip(itself, "ff02::2", icmp(133)), Verdict::Services),
-        (ip(itself, "ff02::1", icmp(134)), Verdict::Dropped(Reason::Impostor)),
-        (ip(itself, own, icmp(137)), Verdict::Dropped(Reason::Impostor)),
-        (ip(itself, "ff02::16", icmp(143)), Verdict::Ignored),
+        (ip(link_local, "ff02::2", icmp(133)), Verdict::Services),
+        (ip(link_local, "ff02::1", icmp(134)), Verdict::Dropped(Reason::Impostor)),
+        (ip(link_local, own, icmp(137)), Verdict::Dropped(Reason::Impostor)),
+        (ip(link_local, "ff02::16", icmp(143)), Verdict::Ignored),
     ];
     check(cases.map(|(ip, verdict)| (frame(10, Content::Ip(ip)), verdict)));
 }
 
 #[test]
-fn services_and_gateways_get_what_they_are_for() {
+fn services_and_gateways_accept_only_supported_traffic() {
     let udp = |from, to| Payload::Udp { from, to };
-    let (own, services) = ("10.0.1.10", "169.254.169.254");
-    let nobody = Verdict::Dropped(Reason::NoReceiver);
+    let own = "10.0.1.10";
+    let services = "169.254.169.254";
+    let no_receiver = Verdict::Dropped(Reason::NoReceiver);
     let cases = [
         (ip("0.0.0.0", "255.255.255.255", udp(68, 67)), Verdict::Services),
         (ip("::", "ff02::1:2", udp(546, 547)), Verdict::Services),
@@ -100,17 +105,17 @@ fn services_and_gateways_get_what_they_are_for() {
         (tcp(own, services, 80), Verdict::Services),
         (ip(own, services, udp(4000, 53)), Verdict::Services),
         (ip(own, services, icmp(8)), Verdict::Services),
-        (tcp(own, services, 22), nobody),
+        (tcp(own, services, 22), no_receiver),
         (ip(own, "10.0.1.1", icmp(8)), Verdict::Answered),
-        (tcp(own, "10.0.1.1", 80), nobody),
+        (tcp(own, "10.0.1.1", 80), no_receiver),
         (ip("fe80::7", "fd00:1::1", icmp(128)), Verdict::Answered),
-        (tcp("fe80::7", "fd00:1::12", 80), nobody),
+        (tcp("fe80::7", "fd00:1::12", 80), no_receiver),
     ];
     check(cases.map(|(ip, verdict)| (frame(10, Content::Ip(ip)), verdict)));
 }
 
 #[test]
-fn packets_that_make_no_sense_or_are_from_others_are_dropped() {
+fn malformed_spoofed_and_multicast_packets_are_dropped() {
     let cases = [
         (ip("10.0.1.11", "10.0.1.12", Payload::Malformed), Reason::Malformed),
         (tcp("10.0.1.11", "10.0.1.12", 80), Reason::SpoofedAddress),
@@ -121,10 +126,11 @@ fn packets_that_make_no_sense_or_are_from_others_are_dropped() {
 }
 
 #[test]
-fn a_port_may_use_what_it_is_allowed_to_share() {
-    let (shared, vrrp) = (Mac([0, 0, 0x5e, 0, 1, 7]), "10.0.1.100");
-    let mut town = town();
-    change(&mut town, 1, |network| {
+fn allowed_address_pairs_permit_extra_sources() {
+    let shared = Mac([0, 0, 0x5e, 0, 1, 7]);
+    let vrrp = "10.0.1.100";
+    let mut fabric = topology();
+    change_network(&mut fabric, 1, |network| {
         let port = Arc::make_mut(network.ports.get_mut(&id(10)).unwrap());
         port.pairs =
             [(format!("{vrrp}/32").parse().unwrap(), Some(shared)), ("10.0.1.64/27".parse().unwrap(), None)]
@@ -138,6 +144,6 @@ fn a_port_may_use_what_it_is_allowed_to_share() {
         ("10.0.1.10", shared, Verdict::Dropped(Reason::SpoofedMac)),
     ] {
         let packet = Packet { from: mac, ..frame(10, Content::Ip(tcp(from, "10.0.1.12", 80))) };
-        assert_eq!(town.judge(id(10), &packet, &mut Flows::default()), expected, "{from} {mac}");
+        assert_eq!(fabric.judge(id(10), &packet, &mut Flows::default()), expected, "{from} {mac}");
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of packets, and the rows by which the kernel does the same, by examples.
+//! Example-based tests of the forwarding model and the compiled rows.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod answers;
