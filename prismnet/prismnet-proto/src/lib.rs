@@ -1,4 +1,5 @@
-//! PrismNET's wire contract: the code generated from `proto/`, and the addresses that PrismNET and its callers agree on.
+//! PrismNET's wire contract: the code generated from `proto/`, and the addresses that PrismNET and its
+//! callers agree on.
 //!
 //! Start from the protobuf file; its comments are the documentation.
 
