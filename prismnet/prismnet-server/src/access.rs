@@ -30,7 +30,7 @@ pub(crate) struct AccessState {
 }
 
 impl AccessState {
-    /// The nodes' networks other than their uplinks'.
+    /// Returns the networks attached to the nodes, excluding those of their uplinks.
     pub(crate) fn node_networks(&self) -> BTreeSet<IpNet> {
         let links = self.hosts.values().flat_map(|host| &host.links);
         links.flat_map(|links| &links.exposure.networks).copied().collect()
@@ -43,7 +43,7 @@ pub(crate) struct Access {
     pub(crate) closed: BTreeSet<IpNet>,
     /// Closed if a node would forward the packet.
     pub(crate) closed_through_nodes: BTreeSet<IpNet>,
-    /// Open destinations, each with the only project that it is open to.
+    /// Rules that open destinations, each optionally restricted to one project.
     rules: Vec<(Option<String>, Rule)>,
 }
 
@@ -96,10 +96,11 @@ impl Access {
         }
     }
 
-    /// The rules for all projects, and those for this one.
+    /// Returns the rules that apply to `project`, including those for all projects.
     pub(crate) fn rules(&self, project: &str) -> impl Iterator<Item = &Rule> {
-        let own = self.rules.iter().filter(move |(only, _)| only.as_ref().is_none_or(|only| only == project));
-        own.map(|(_, rule)| rule)
+        let applicable =
+            self.rules.iter().filter(move |(scope, _)| scope.as_ref().is_none_or(|scope| scope == project));
+        applicable.map(|(_, rule)| rule)
     }
 
     pub(crate) fn is_closed(&self, address: IpAddr, is_through_node: bool) -> bool {
@@ -121,11 +122,12 @@ fn covers(prefixes: &BTreeSet<IpNet>, address: IpAddr) -> bool {
 }
 
 fn addresses(host: &HostRecord) -> BTreeSet<IpAddr> {
-    let others = host.links.iter().flat_map(|links| &links.addresses);
-    others.copied().chain([host.address]).collect()
+    let link_addresses = host.links.iter().flat_map(|links| &links.addresses);
+    link_addresses.copied().chain([host.address]).collect()
 }
 
-/// The addresses of load balancers, DNS and S3, by protocol and port. `owners` counts the nodes that have an address.
+/// The addresses of load balancers, DNS and S3, by protocol and port. `owners` counts the nodes that have an
+/// address.
 fn services(state: &AccessState, owners: &BTreeMap<IpAddr, usize>) -> BTreeMap<(u8, u16), BTreeSet<IpNet>> {
     let mut services: BTreeMap<_, BTreeSet<IpNet>> = BTreeMap::new();
     let mut add = |address: IpAddr, ports: &ServicePorts| {
@@ -133,7 +135,8 @@ fn services(state: &AccessState, owners: &BTreeMap<IpAddr, usize>) -> BTreeMap<(
             services.entry(*port).or_default().insert(address.into());
         }
     };
-    // Where nodes have the same address, such as Docker's bridge, the port may be another program's on some of them.
+    // If nodes share an address, such as that of Docker's bridge, another program may own the port on some of
+    // them.
     let is_unique = |address: &IpAddr| owners.get(address).is_none_or(|count| *count == 1);
     for host in state.hosts.values() {
         let Some(links) = &host.links else { continue };

@@ -1,5 +1,5 @@
-//! The control API: thin shells over [`crate::editor`], [`crate::status`] and [`crate::why`]. A request is let in, what it names is found, and
-//! it is carried out; no rule stands here.
+//! The control API: thin handlers over [`crate::editor`], [`crate::status`] and [`crate::why`]. A handler
+//! authorizes the request, resolves names and delegates. Business rules do not belong here.
 
 mod access;
 mod address_groups;
@@ -34,24 +34,24 @@ use crate::{
     editor::{Change, EditError, Editor, Stored},
     metadata::{
         keys::{self, Kind},
-        records::MachineRecord,
+        records::NodeStatusRecord,
     },
-    reconciler::Witness,
+    reconciler::NodeDiagnostics,
     spec::Invalid,
 };
 
 type Caller = tenancy::Caller<tenancy::Networking>;
 
-/// What every call works with.
+/// The state shared by all handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Api {
     pub(crate) editor: Editor,
-    pub(crate) machines: Machines<MachineRecord>,
+    pub(crate) nodes: Machines<NodeStatusRecord>,
     pub(crate) projects: Projects,
-    /// The machine that this process drives, if it drives one.
-    pub(crate) machine: Option<String>,
-    /// What has become of packets there.
-    pub(crate) witness: Option<Witness>,
+    /// The name of the node that this process manages, if any.
+    pub(crate) local_node: Option<String>,
+    /// Access to the local node's plan, status reports, flow logs and packet traces.
+    pub(crate) data_plane: Option<NodeDiagnostics>,
     pub(crate) peers: Peers,
     /// Open once all nodes enforce node access and budgets.
     pub(crate) isolation: photon_runtime::feature_level::FeatureGate,
@@ -59,70 +59,77 @@ pub(crate) struct Api {
     pub(crate) tunnels: std::sync::Arc<tunnels::Tunnels>,
 }
 
-/// Something in a project, by its id.
+/// A resource's project and ID.
 #[derive(Debug)]
-struct Place {
+struct ResourceRef {
     project: String,
     id: Uuid,
 }
 
 impl Api {
-    /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
-    async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.projects.resolve(caller, project).await?;
-        let id = self.editor.id(kind, &own, named).await?;
+    /// Resolves an ID or name. A caller with access to all projects may omit the project of an ID.
+    async fn find(
+        &self,
+        caller: &Caller,
+        project: &str,
+        kind: Kind,
+        name_or_id: &str,
+    ) -> Result<ResourceRef, Status> {
+        let resolved_project = self.projects.resolve(caller, project).await?;
+        let id = self.editor.resolve_id(kind, &resolved_project, name_or_id).await?;
         if caller.spans_projects(project)
-            && named.parse::<Uuid>().is_ok()
-            && let Some(project) = self.editor.home(id).await.map_err(EditError::from)?
+            && name_or_id.parse::<Uuid>().is_ok()
+            && let Some(project) = self.editor.owning_project(id).await.map_err(EditError::from)?
         {
-            return Ok(Place { project, id });
+            return Ok(ResourceRef { project, id });
         }
-        Ok(Place { project: own, id })
+        Ok(ResourceRef { project: resolved_project, id })
     }
 
-    /// Deletes something with all that it has, however much that is; returns the version of the last change.
+    /// Repeats a batched deletion until the resource and all its children are gone. Returns the version of
+    /// the last commit.
     async fn delete_all(
         &self,
         project: &str,
         caller: &Caller,
-        change: &impl Change<Made = bool>,
+        change: &impl Change<Output = bool>,
     ) -> Result<Version, Status> {
         let author = caller.author();
         loop {
-            let (is_gone, version) = self.editor.edit(project, &author, change).await?;
-            if is_gone {
+            let (is_deleted, version) = self.editor.edit(project, &author, change).await?;
+            if is_deleted {
                 return Ok(version);
             }
         }
     }
 
-    /// A page of the objects of a kind in a project; of those that a caller may know of, if none is named.
+    /// Lists one page of a project's resources of one kind. If `project` is empty, lists those of all
+    /// projects visible to the caller.
     async fn list<E: Entity>(
         &self,
         caller: &Caller,
         (kind, project): (Kind, &str),
         page: (u32, &str),
-        is_wanted: impl Fn(&E) -> bool,
+        filter: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
         let scope = self.projects.scope(caller, project).await?;
-        self.page(&keys::all(kind, scope.as_deref()), page, |stored| is_wanted(&stored.record)).await
+        self.page(&keys::kind_prefix(kind, scope.as_deref()), page, |stored| filter(&stored.record)).await
     }
 
-    /// A page of the objects under a prefix that are wanted.
+    /// Lists one page of the resources under `prefix` that pass `filter`.
     async fn page<E: Entity>(
         &self,
         prefix: &str,
         page: (u32, &str),
-        is_wanted: impl Fn(&Stored<E>) -> bool,
+        filter: impl Fn(&Stored<E>) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
-        let read = |found: &Record| Ok::<_, StoreError>(Some(Stored::<E>::read(found)?).filter(&is_wanted));
-        let listed = photon_records::page(self.editor.store(), prefix, page, read).await;
-        Ok(listed.map_err(EditError::from)?)
+        let read = |record: &Record| Ok::<_, StoreError>(Some(Stored::<E>::read(record)?).filter(&filter));
+        let result = photon_records::page(self.editor.store(), prefix, page, read).await;
+        Ok(result.map_err(EditError::from)?)
     }
 }
 
-/// The specification of a request, which has to have one.
-fn given<T>(spec: Option<T>) -> Result<T, Status> {
+fn require_spec<T>(spec: Option<T>) -> Result<T, Status> {
     spec.ok_or_else(|| {
         EditError::from(Invalid::new("spec", "nothing", "the resource to create or update")).into()
     })

@@ -53,7 +53,7 @@ impl Budget {
     pub(crate) fn limit(self, record: Option<&BudgetsRecord>) -> u64 {
         let default = match self {
             Self::Flows => 262_144,
-            // Half of the ports towards one server.
+            // Half of the source ports available for one destination.
             Self::Nat => 32_768,
             // LightningSTOR accepts 1,024 connections from all clients.
             Self::S3 => 256,
@@ -78,7 +78,8 @@ const LEGACY_LIMITS: [(Budget, u64); 6] = [
 ];
 
 impl BudgetsRecord {
-    /// Gives unset budgets the limits of version 0.2. Returns the CLI options that set their defaults instead.
+    /// Gives unset budgets the limits of version 0.2. Returns the CLI options that set their defaults
+    /// instead.
     pub(crate) fn fill_legacy_limits(&mut self) -> Vec<String> {
         let mut options = Vec::new();
         for (budget, limit) in LEGACY_LIMITS {
@@ -105,7 +106,7 @@ pub(crate) struct Ledger(Arc<Mutex<State>>);
 struct State {
     budgets: Shared<Budgets>,
     usage: BTreeMap<(Arc<String>, Budget), Usage>,
-    /// The permits of all projects.
+    /// The number of permits held by all projects together.
     totals: BTreeMap<Budget, u64>,
 }
 
@@ -132,7 +133,8 @@ impl Ledger {
         let usage = usage.entry(key.clone()).or_default();
         let total = totals.entry(budget).or_default();
         let limit = budget.limit(budgets.get(project.as_str()));
-        // The node has three default budgets, and grows with raised ones. A project never holds more than remains free.
+        // The node's capacity is three default budgets, plus more for each raised budget. A project is
+        // admitted only while it holds less than remains free.
         let default = budget.limit(None);
         let raised = budgets.values().map(|record| budget.limit(Some(record)).saturating_sub(default));
         let capacity = raised.map(|extra| extra.saturating_mul(2)).fold(3 * default, u64::saturating_add);
@@ -238,12 +240,8 @@ mod tests {
     #[test]
     fn raised_budget_takes_nothing_from_other_projects() {
         let mut budgets = Shared::<Budgets>::default();
-        budgets
-            .edit()
-            .entry("a".to_owned())
-            .or_default()
-            .limits
-            .insert(Budget::Metadata.name().to_owned(), 2_000);
+        let record = budgets.edit().entry("a".to_owned()).or_default();
+        record.limits.insert(Budget::Metadata.name().to_owned(), 2_000);
         let ledger = Ledger::default();
         ledger.set_budgets(budgets);
         let permits = ["a", "b"].map(|project| exhaust(&ledger, project));

@@ -8,7 +8,7 @@ use std::{
 
 use metadata_store::MetadataConfig;
 use nix::net::if_::if_nametoindex;
-use photon_registry::{About, RegistryConfig};
+use photon_registry::{RegistryConfig, ServiceInfo};
 use photon_runtime::{
     AuthConfig, CommonRef, ConfigError, Context, HasCommon, LogConfig, OpenTls, ServerConfig, Service as _,
     TlsConfig, machine,
@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::PrismNet;
 
-/// What Linux takes (`IFNAMSIZ`).
+/// Linux's limit for interface names: `IFNAMSIZ` without the terminating NUL.
 const INTERFACE_BYTES_MAX: usize = 15;
 
-/// Everything that can be configured.
+/// The server's configuration file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -28,21 +28,22 @@ pub struct Config {
     pub server: ServerConfig,
     /// The certificate of the process.
     pub tls: TlsConfig,
-    /// Who may use the control API.
+    /// Authentication for the control API.
     pub auth: AuthConfig,
-    /// What is logged.
+    /// Logging settings.
     pub log: LogConfig,
-    /// Where networks are kept.
+    /// The metadata store that holds the networks.
     pub metadata: MetadataConfig,
-    /// Where the control API is registered, so that others find it.
+    /// Service discovery for the control API.
     pub registry: RegistryConfig,
-    /// The machine's part in networks. Without this section, the process serves the control API alone.
+    /// The node's data path. Without this section, the process serves only the control API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeConfig>,
-    /// Where Neutron's API is spoken. Without this section, it is not.
+    /// The Neutron API's listener. Without this section, that API is disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub neutron: Option<NeutronConfig>,
-    /// Where the machine keeps what it handles packets by, for a start without the metadata store.
+    /// The directory for the node's checkpoint of the desired state, which lets it start without the metadata
+    /// store.
     pub data_dir: PathBuf,
     /// URL of FlashDNS's control API. Without it, floating IPs have no DNS names.
     pub dns_api: Option<String>,
@@ -52,18 +53,21 @@ pub struct Config {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// What the machine is called. No two have the same name. Empty: the host's name.
+    /// The node's unique name. Default: the host name.
     pub name: String,
-    /// Where other machines send packets for its ports. Default: the address by which it reaches its default route.
+    /// The tunnel address to which other nodes send overlay packets. Default: the source address of the
+    /// default route.
     pub address: Option<IpAddr>,
-    /// By which interface it gets to networks that are there without the cloud, by their names, such as `office = "eth1"`.
+    /// Maps physical network names to this node's interfaces, such as `office = "eth1"`.
     pub physical: BTreeMap<String, String>,
-    /// Whom it asks for names that guests look for outside their networks. Empty: the resolvers in `/etc/resolv.conf`.
+    /// Upstream DNS resolvers for guests' queries about external names. Default: those in `/etc/resolv.conf`.
     pub resolvers: Vec<IpAddr>,
-    /// URL of the control API of this machine's PlasmaVMC, such as `https://127.0.0.1:7205`: guests ask the network what they are and what they were
-    /// given, and it knows that. It is called with this process's own certificate. Without it, guests are told of their networks alone.
+    /// URL of the local PlasmaVMC's control API, such as `https://127.0.0.1:7205`, which supplies instance
+    /// metadata. Calls use this process's certificate. Without it, the metadata service returns only network
+    /// information.
     pub instances: Option<String>,
-    /// Where FlashDNS answers DNS, such as `127.0.0.1:5300`. Guests resolve its zones before any resolver is asked.
+    /// FlashDNS's DNS address, such as `127.0.0.1:5300`. For guests, its zones take precedence over the
+    /// upstream resolvers.
     pub zones: Option<SocketAddr>,
     /// Where this node serves S3, such as `127.0.0.1:9000`. Guests reach it at `s3.internal:9000`.
     pub s3: Option<SocketAddr>,
@@ -75,11 +79,11 @@ pub struct NodeConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NeutronConfig {
-    /// Address of the port.
+    /// The address to listen on.
     pub listen: SocketAddr,
     /// `off` for plaintext, `server` for TLS. Default: TLS if the process has a certificate.
     pub tls: Option<OpenTls>,
-    /// A second address, which always speaks TLS: for other computers, while `listen` is plaintext on loopback.
+    /// A second listener that always uses TLS, for remote clients when `listen` is plaintext on loopback.
     pub tls_listen: Option<SocketAddr>,
 }
 
@@ -113,7 +117,7 @@ impl HasCommon for Config {
 }
 
 impl Config {
-    /// Checks what the types do not say.
+    /// Validates the constraints that the types cannot express.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.node.as_ref().map_or(Ok(()), NodeConfig::check)?;
         self.neutron.as_ref().map_or(Ok(()), NeutronConfig::check)?;
@@ -121,10 +125,10 @@ impl Config {
         self.registry.check_reached_at(self.server.listen)
     }
 
-    /// Where other machines ask this process, as a URL.
-    pub(crate) fn asked_at(&self, context: &Context) -> String {
+    /// Returns the URL at which other nodes call this process.
+    pub(crate) fn advertised_url(&self, context: &Context) -> String {
         match self.registry.address.is_empty() {
-            true => About::control_api(PrismNet::NAME, context).address,
+            true => ServiceInfo::control_api(PrismNet::NAME, context).address,
             false => self.registry.address.clone(),
         }
     }
@@ -159,16 +163,16 @@ impl NodeConfig {
             return Err(ConfigError::invalid("node.resolvers", resolver.to_string(), accepted));
         }
         let is_url = |url: &&String| url.starts_with("https://") || url.starts_with("http://");
-        if let Some(wrong) = self.instances.as_ref().filter(|url| !is_url(url)) {
+        if let Some(invalid) = self.instances.as_ref().filter(|url| !is_url(url)) {
             let accepted = "a URL, such as https://127.0.0.1:7205";
-            return Err(ConfigError::invalid("node.instances", format!("{wrong:?}"), accepted));
+            return Err(ConfigError::invalid("node.instances", format!("{invalid:?}"), accepted));
         }
         for (network, interface) in &self.physical {
-            if network.is_empty() || !is_word(network) {
+            if network.is_empty() || !is_valid_network_name(network) {
                 let accepted = "names of networks: letters, digits, '.', '_' and '-'";
                 return Err(ConfigError::invalid("node.physical", format!("{network:?}"), accepted));
             }
-            if !is_interface(interface) {
+            if !is_valid_interface_name(interface) {
                 let accepted = format!("an interface's name: 1 to {INTERFACE_BYTES_MAX} bytes");
                 let key = format!("node.physical.{network}");
                 return Err(ConfigError::invalid(key, format!("{interface:?}"), accepted));
@@ -177,9 +181,9 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// Checks what only the machine knows.
-    pub(crate) fn examine(&self) -> Result<(), ConfigError> {
-        self.machine()?;
+    /// Validates the settings that depend on the host: its name and its interfaces.
+    pub(crate) fn check_host(&self) -> Result<(), ConfigError> {
+        self.node_name()?;
         for (network, interface) in &self.physical {
             if if_nametoindex(interface.as_str()).is_err() {
                 let key = format!("node.physical.{network}");
@@ -190,26 +194,26 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// What the machine is called.
-    pub(crate) fn machine(&self) -> Result<String, ConfigError> {
+    pub(crate) fn node_name(&self) -> Result<String, ConfigError> {
         machine::name(&self.name)
     }
 
-    /// Where other machines send packets. A machine without a default route has no others, and gets loopback.
-    pub(crate) fn reached_at(&self) -> IpAddr {
-        let found = self.address.or_else(photon_addresses::default_route::find);
-        found.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+    /// Returns the address for overlay packets. A node without a default route is assumed to be alone, and
+    /// uses loopback.
+    pub(crate) fn tunnel_address(&self) -> IpAddr {
+        let address = self.address.or_else(photon_addresses::default_route::find);
+        address.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
     }
 }
 
-fn is_word(text: &str) -> bool {
+fn is_valid_network_name(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_'))
 }
 
-fn is_interface(name: &str) -> bool {
-    let is_char = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b':');
+fn is_valid_interface_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b'/' | b':');
     (1..=INTERFACE_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(is_char)
+        && name.bytes().all(is_allowed)
         && !matches!(name, "." | "..")
 }
 
@@ -218,39 +222,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn physical_networks_have_names_and_interfaces() {
+    fn physical_network_and_interface_names_are_validated() {
         let node = |network: &str, interface: &str| {
             let physical = [(network.to_owned(), interface.to_owned())].into();
             NodeConfig { physical, ..NodeConfig::default() }.check()
         };
         node("office", "eth1.100").unwrap();
         assert!(node("", "eth1").unwrap_err().to_string().contains("node.physical"));
-        for wrong in ["", "a/b", "..", "eth 1", "sixteen-letters-"] {
-            let refused = node("office", wrong).unwrap_err().to_string();
-            assert!(refused.contains("node.physical.office"), "{refused}");
+        for invalid in ["", "a/b", "..", "eth 1", "sixteen-letters-"] {
+            let error = node("office", invalid).unwrap_err().to_string();
+            assert!(error.contains("node.physical.office"), "{error}");
         }
     }
 
     #[test]
-    fn interface_that_is_not_there_is_found_before_the_start() {
+    fn missing_interface_fails_host_check() {
         let node = |interface: &str| {
             let physical = [("office".to_owned(), interface.to_owned())].into();
-            NodeConfig { physical, ..NodeConfig::default() }.examine()
+            NodeConfig { physical, ..NodeConfig::default() }.check_host()
         };
         node("lo").unwrap();
         assert!(node("no-such-one").unwrap_err().to_string().contains("node.physical.office"));
     }
 
     #[test]
-    fn machine_is_reached_where_its_configuration_says() {
+    fn tunnel_address_uses_configured_value() {
         let node = |address: &str| NodeConfig { address: address.parse().ok(), ..NodeConfig::default() };
-        assert_eq!(node("10.0.0.1").reached_at().to_string(), "10.0.0.1");
-        assert!(!node("").reached_at().is_unspecified());
+        assert_eq!(node("10.0.0.1").tunnel_address().to_string(), "10.0.0.1");
+        assert!(!node("").tunnel_address().is_unspecified());
         assert!(node("0.0.0.0").check().is_err() && node("10.0.0.1").check().is_ok());
     }
 
     #[test]
-    fn resolvers_are_somebody() {
+    fn unspecified_resolver_is_rejected() {
         let node = |resolver: &str| NodeConfig {
             resolvers: vec![resolver.parse().unwrap()],
             ..NodeConfig::default()
@@ -260,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn instances_are_asked_for_at_a_url() {
+    fn instances_must_be_url() {
         let node = |url: &str| NodeConfig { instances: Some(url.to_owned()), ..NodeConfig::default() };
         node("https://127.0.0.1:7205").check().unwrap();
         assert!(node("127.0.0.1:7205").check().unwrap_err().to_string().contains("node.instances"));

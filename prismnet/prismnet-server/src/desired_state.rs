@@ -1,7 +1,8 @@
 //! The desired state: all network records at one revision. Pure.
 //!
-//! Ports and rules are many and change all the time, so those of each network and each security group are kept for themselves: whoever has worked
-//! by a copy sees by its pointers what is new. Of a record that only newer programs can read, the last form that this one can read stays.
+//! Ports and rules are numerous and change often, so each network and security group has its own map of them,
+//! and a consumer finds changes by comparing pointers. If a record's schema is too new to decode, its last
+//! readable version stays in effect.
 
 mod records;
 
@@ -19,7 +20,7 @@ use uuid::Uuid;
 
 pub(crate) use self::records::{Records, Shared};
 use crate::metadata::{
-    keys::{self, Place},
+    keys::{self, RecordKey},
     records::{
         AddressGroupRecord, FloatingIpRecord, HostRecord, NetworkRecord, PortRecord, RouterRecord,
         RulesRecord, SubnetRecord,
@@ -27,72 +28,76 @@ use crate::metadata::{
 };
 use crate::{access::AccessState, budget::Budgets};
 
-/// What is wanted. A clone is cheap, as it shares the records.
+/// A snapshot of the records. Clones are cheap, because they share the records.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct DesiredState {
-    /// Of the last revision that changed anything here.
+    /// The last revision that changed this state.
     pub(crate) version: Version,
     pub(crate) networks: Records<NetworkRecord>,
     pub(crate) subnets: Records<SubnetRecord>,
     pub(crate) routers: Records<RouterRecord>,
     pub(crate) floating_ips: Records<FloatingIpRecord>,
     pub(crate) address_groups: Records<AddressGroupRecord>,
-    /// By their networks.
+    /// Ports by network ID.
     pub(crate) ports: BTreeMap<Uuid, Records<PortRecord>>,
     /// The projects of ports, networks and security groups.
     #[serde(default)]
     pub(crate) projects: Records<String>,
-    /// By their security groups, all of which are here. Several rules are in a record.
+    /// Rule records by security group ID. Every group has an entry, and each record holds several rules.
     pub(crate) rules: BTreeMap<Uuid, Records<RulesRecord>>,
-    /// Where machines get packets, by their names.
+    /// Tunnel addresses by node name.
     pub(crate) hosts: BTreeMap<String, IpAddr>,
     #[serde(default)]
     pub(crate) access: Shared<AccessState>,
     #[serde(default)]
     pub(crate) budgets: Shared<Budgets>,
-    /// In which networks ports are.
+    /// Maps each port's ID to its network's ID.
     #[serde(skip)]
-    places: BTreeMap<Uuid, Uuid>,
-    /// The keys of records that are older in here than they are wanted, or missing.
+    port_networks: BTreeMap<Uuid, Uuid>,
+    /// The keys of records that could not be decoded, and so are outdated or missing here.
     unread: BTreeSet<String>,
 }
 
 impl DesiredState {
-    /// The network of a port.
+    /// Returns the ID of a port's network.
     pub(crate) fn network_of(&self, port: Uuid) -> Option<Uuid> {
-        self.places.get(&port).copied()
+        self.port_networks.get(&port).copied()
     }
 
     pub(crate) fn port(&self, id: Uuid) -> Option<&Arc<PortRecord>> {
         self.ports.get(&self.network_of(id)?)?.get(&id)
     }
 
-    /// What this program is too old to read as it is now.
-    pub(crate) fn unread(&self) -> impl Iterator<Item = Place> {
-        self.unread.iter().filter_map(|key| keys::place(key))
+    /// Lists the records whose current version this release cannot decode.
+    pub(crate) fn undecodable(&self) -> impl Iterator<Item = RecordKey> {
+        self.unread.iter().filter_map(|key| keys::parse_record_key(key))
     }
 
-    fn try_put(&mut self, place: Place, key: &str, value: &[u8]) -> Result<(), StoreError> {
-        match place {
-            Place::Network(id) => self.networks.put(id, read(key, value)?),
-            Place::Subnet(id) => self.subnets.put(id, read(key, value)?),
-            Place::Port(id) => self.put_port(id, read(key, value)?),
-            // Nothing that it says matters here.
-            Place::Group(id) => {
+    fn try_put(&mut self, parsed_key: RecordKey, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        match parsed_key {
+            RecordKey::Network(id) => self.networks.put(id, decode_shared(key, value)?),
+            RecordKey::Subnet(id) => self.subnets.put(id, decode_shared(key, value)?),
+            RecordKey::Port(id) => self.put_port(id, decode_shared(key, value)?),
+            // Only the group's existence affects forwarding.
+            RecordKey::Group(id) => {
                 self.rules.entry(id).or_default();
             }
-            Place::Rules(group, id) => self.rules.entry(group).or_default().put(id, read(key, value)?),
-            Place::AddressGroup(id) => self.address_groups.put(id, read(key, value)?),
-            Place::Router(id) => self.routers.put(id, read(key, value)?),
-            Place::FloatingIp(id) => self.floating_ips.put(id, read(key, value)?),
-            Place::Host(name) => {
+            RecordKey::Rules(group, id) => {
+                self.rules.entry(group).or_default().put(id, decode_shared(key, value)?)
+            }
+            RecordKey::AddressGroup(id) => self.address_groups.put(id, decode_shared(key, value)?),
+            RecordKey::Router(id) => self.routers.put(id, decode_shared(key, value)?),
+            RecordKey::FloatingIp(id) => self.floating_ips.put(id, decode_shared(key, value)?),
+            RecordKey::Host(name) => {
                 let host: HostRecord = decode(key, value)?;
                 self.hosts.insert(name.clone(), host.address);
                 self.access.edit().hosts.insert(name, host);
             }
-            Place::Access => self.access.edit().policy = decode(key, value)?,
-            Place::Balancers(node) => drop(self.access.edit().balancers.insert(node, decode(key, value)?)),
-            Place::Budgets(project) => drop(self.budgets.edit().insert(project, decode(key, value)?)),
+            RecordKey::Access => self.access.edit().policy = decode(key, value)?,
+            RecordKey::Balancers(node) => {
+                drop(self.access.edit().balancers.insert(node, decode(key, value)?))
+            }
+            RecordKey::Budgets(project) => drop(self.budgets.edit().insert(project, decode(key, value)?)),
         }
         Ok(())
     }
@@ -101,12 +106,12 @@ impl DesiredState {
         if self.network_of(id).is_some_and(|network| network != port.network) {
             self.remove_port(id);
         }
-        self.places.insert(id, port.network);
+        self.port_networks.insert(id, port.network);
         self.ports.entry(port.network).or_default().put(id, port);
     }
 
     fn remove_port(&mut self, id: Uuid) {
-        let Some(network) = self.places.remove(&id) else { return };
+        let Some(network) = self.port_networks.remove(&id) else { return };
         if let Some(ports) = self.ports.get_mut(&network) {
             ports.remove(id);
             if ports.is_empty() {
@@ -115,50 +120,58 @@ impl DesiredState {
         }
     }
 
-    /// Takes over the form of a record that was known `before`.
-    fn keep(&mut self, place: Place, before: &Self) {
-        match place {
-            Place::Network(id) => keep(&mut self.networks, &before.networks, id),
-            Place::Subnet(id) => keep(&mut self.subnets, &before.subnets, id),
-            Place::Port(id) => {
-                if let Some(port) = before.port(id) {
+    /// Copies a record's last readable version from `previous`.
+    fn carry_over(&mut self, parsed_key: RecordKey, previous: &Self) {
+        match parsed_key {
+            RecordKey::Network(id) => copy_record(&mut self.networks, &previous.networks, id),
+            RecordKey::Subnet(id) => copy_record(&mut self.subnets, &previous.subnets, id),
+            RecordKey::Port(id) => {
+                if let Some(port) = previous.port(id) {
                     self.put_port(id, Arc::clone(port));
                 }
             }
-            Place::Group(_) => {}
-            Place::Rules(group, id) => {
-                if let Some(rules) = before.rules.get(&group) {
-                    keep(self.rules.entry(group).or_default(), rules, id);
+            RecordKey::Group(_) => {}
+            RecordKey::Rules(group, id) => {
+                if let Some(rules) = previous.rules.get(&group) {
+                    copy_record(self.rules.entry(group).or_default(), rules, id);
                 }
             }
-            Place::AddressGroup(id) => keep(&mut self.address_groups, &before.address_groups, id),
-            Place::Router(id) => keep(&mut self.routers, &before.routers, id),
-            Place::FloatingIp(id) => keep(&mut self.floating_ips, &before.floating_ips, id),
-            Place::Host(name) => {
-                keep_named(&mut self.hosts, &before.hosts, &name);
-                keep_named(&mut self.access.edit().hosts, &before.access.hosts, &name);
+            RecordKey::AddressGroup(id) => {
+                copy_record(&mut self.address_groups, &previous.address_groups, id)
             }
-            Place::Access => self.access.edit().policy = before.access.policy.clone(),
-            Place::Balancers(node) => {
-                keep_named(&mut self.access.edit().balancers, &before.access.balancers, &node)
+            RecordKey::Router(id) => copy_record(&mut self.routers, &previous.routers, id),
+            RecordKey::FloatingIp(id) => copy_record(&mut self.floating_ips, &previous.floating_ips, id),
+            RecordKey::Host(name) => {
+                copy_named_record(&mut self.hosts, &previous.hosts, &name);
+                copy_named_record(&mut self.access.edit().hosts, &previous.access.hosts, &name);
             }
-            Place::Budgets(project) => keep_named(self.budgets.edit(), &before.budgets, &project),
+            RecordKey::Access => self.access.edit().policy = previous.access.policy.clone(),
+            RecordKey::Balancers(node) => {
+                copy_named_record(&mut self.access.edit().balancers, &previous.access.balancers, &node)
+            }
+            RecordKey::Budgets(project) => {
+                copy_named_record(self.budgets.edit(), &previous.budgets, &project)
+            }
         }
     }
 }
 
-fn read<E: Entity>(key: &str, value: &[u8]) -> Result<Arc<E>, StoreError> {
+fn decode_shared<E: Entity>(key: &str, value: &[u8]) -> Result<Arc<E>, StoreError> {
     decode(key, value).map(Arc::new)
 }
 
-fn keep<T>(records: &mut Records<T>, before: &Records<T>, id: Uuid) {
-    if let Some(record) = before.get(&id) {
+fn copy_record<T>(records: &mut Records<T>, previous: &Records<T>, id: Uuid) {
+    if let Some(record) = previous.get(&id) {
         records.put(id, Arc::clone(record));
     }
 }
 
-fn keep_named<T: Clone>(records: &mut BTreeMap<String, T>, before: &BTreeMap<String, T>, name: &str) {
-    records.extend(before.get(name).map(|record| (name.to_owned(), record.clone())));
+fn copy_named_record<T: Clone>(
+    records: &mut BTreeMap<String, T>,
+    previous: &BTreeMap<String, T>,
+    name: &str,
+) {
+    records.extend(previous.get(name).map(|record| (name.to_owned(), record.clone())));
 }
 
 impl photon_records::DesiredState for DesiredState {
@@ -175,13 +188,13 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn put(&mut self, key: &str, value: &[u8]) -> bool {
-        let Some(place) = keys::place(key) else { return false };
-        if let Place::Port(id) | Place::Network(id) | Place::Group(id) = place
+        let Some(parsed_key) = keys::parse_record_key(key) else { return false };
+        if let RecordKey::Port(id) | RecordKey::Network(id) | RecordKey::Group(id) = parsed_key
             && !self.projects.contains_key(&id)
         {
             self.projects.put(id, Arc::new(keys::project_of(key).to_owned()));
         }
-        match self.try_put(place, key, value) {
+        match self.try_put(parsed_key, key, value) {
             Ok(()) => {
                 self.unread.remove(key);
             }
@@ -195,39 +208,39 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn remove(&mut self, key: &str) -> bool {
-        let Some(place) = keys::place(key) else { return false };
+        let Some(parsed_key) = keys::parse_record_key(key) else { return false };
         self.unread.remove(key);
-        if let Place::Port(id) | Place::Network(id) | Place::Group(id) = place {
+        if let RecordKey::Port(id) | RecordKey::Network(id) | RecordKey::Group(id) = parsed_key {
             self.projects.remove(id);
         }
-        match place {
-            Place::Network(id) => self.networks.remove(id),
-            Place::Subnet(id) => self.subnets.remove(id),
-            Place::Port(id) => self.remove_port(id),
-            Place::Group(id) => drop(self.rules.remove(&id)),
-            Place::Rules(group, id) => {
+        match parsed_key {
+            RecordKey::Network(id) => self.networks.remove(id),
+            RecordKey::Subnet(id) => self.subnets.remove(id),
+            RecordKey::Port(id) => self.remove_port(id),
+            RecordKey::Group(id) => drop(self.rules.remove(&id)),
+            RecordKey::Rules(group, id) => {
                 // The group may be gone already, with all of its rules.
                 if let Some(rules) = self.rules.get_mut(&group) {
                     rules.remove(id);
                 }
             }
-            Place::AddressGroup(id) => self.address_groups.remove(id),
-            Place::Router(id) => self.routers.remove(id),
-            Place::FloatingIp(id) => self.floating_ips.remove(id),
-            Place::Host(name) => {
+            RecordKey::AddressGroup(id) => self.address_groups.remove(id),
+            RecordKey::Router(id) => self.routers.remove(id),
+            RecordKey::FloatingIp(id) => self.floating_ips.remove(id),
+            RecordKey::Host(name) => {
                 self.hosts.remove(&name);
                 self.access.edit().hosts.remove(&name);
             }
-            Place::Access => self.access.edit().policy = Default::default(),
-            Place::Balancers(node) => drop(self.access.edit().balancers.remove(&node)),
-            Place::Budgets(project) => drop(self.budgets.edit().remove(&project)),
+            RecordKey::Access => self.access.edit().policy = Default::default(),
+            RecordKey::Balancers(node) => drop(self.access.edit().balancers.remove(&node)),
+            RecordKey::Budgets(project) => drop(self.budgets.edit().remove(&project)),
         }
         true
     }
 
-    fn after(mut self, before: &Self) -> Self {
-        let unread: Vec<Place> = self.unread().collect();
-        unread.into_iter().for_each(|place| self.keep(place, before));
+    fn after(mut self, previous: &Self) -> Self {
+        let undecodable: Vec<RecordKey> = self.undecodable().collect();
+        undecodable.into_iter().for_each(|parsed_key| self.carry_over(parsed_key, previous));
         self
     }
 
@@ -240,11 +253,11 @@ impl photon_records::DesiredState for DesiredState {
     }
 
     fn load(bytes: &[u8]) -> io::Result<Self> {
-        let mut wanted: Self = serde_json::from_slice(bytes)?;
+        let mut state: Self = serde_json::from_slice(bytes)?;
         let ports =
-            wanted.ports.iter().flat_map(|(network, ports)| ports.keys().map(move |port| (*port, *network)));
-        wanted.places = ports.collect();
-        Ok(wanted)
+            state.ports.iter().flat_map(|(network, ports)| ports.keys().map(move |port| (*port, *network)));
+        state.port_networks = ports.collect();
+        Ok(state)
     }
 }
 

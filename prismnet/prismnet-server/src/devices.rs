@@ -1,9 +1,10 @@
-//! The interfaces of a machine by which packets come to the program and go on from it: those of ports, the overlay, VLANs, and the way to the network's
-//! own services (`room`).
+//! Manages the node's interfaces for the data path: port devices, the overlay device, VLANs, and the link to
+//! the guest services.
 //!
-//! A port in a network namespace is a pair of interfaces, one of which is in there; a virtual machine opens a device. A machine knows its own
-//! interfaces by their group ([`mark_of`]), and touches no others. [`Devices::arrange`] makes them, and [`Devices::open`] puts them up once the
-//! program knows who is there. Whatever somebody deletes comes back by the next call.
+//! A port is a veth pair for a network namespace, or a TAP device for a virtual machine. The node recognizes
+//! its own interfaces by their link group ([`link_group_for`]) and touches no others. [`Devices::reconcile`]
+//! creates them, and [`Devices::activate`] brings them up once the eBPF program is ready for their packets.
+//! The next call recreates any that were deleted externally.
 
 mod activate;
 mod addressing;
@@ -30,57 +31,58 @@ use std::{collections::BTreeMap, io, sync::Arc};
 use prismnet_fabric::{LocalState, Vni};
 use uuid::Uuid;
 
-use self::{deletion_queue::DeletionQueue, links::Links, namespace::Identity, netlink::Netlink};
+use self::{deletion_queue::DeletionQueue, links::Links, namespace::NamespaceId, netlink::Netlink};
 pub(crate) use self::{
-    error::DeviceError, host::survey, links::LinkEvents, monitor::LinkMonitor, nat::TO_NAT,
+    error::DeviceError, host::inspect_host, links::LinkEvents, monitor::LinkMonitor, nat::NAT_LINK,
     service_namespace::ServiceNamespace, steps::Purpose,
 };
-use crate::{metadata::records::PlugRecord, plan::Plug};
+use crate::{metadata::records::PlugRecord, plan::LocalPort};
 
 pub(crate) const OVERLAY: &str = "prismnet0";
-/// What VXLAN has (RFC 7348).
+/// The standard VXLAN port (RFC 7348).
 pub(crate) const VXLAN_PORT: u16 = 4789;
-/// Leads to where guests are answered.
-const TO_ROOM: &str = "pn-services";
-/// The program sends nothing that is larger than the receiver's network takes, so interfaces of the machine's own have no limit.
-const OWN_MTU: u32 = 65_000;
+/// The host side of the link to the guest services namespace.
+const SERVICES_LINK: &str = "pn-services";
+/// The MTU of internal interfaces. It is effectively unlimited, because the program enforces each destination
+/// network's MTU.
+const INTERNAL_MTU: u32 = 65_000;
 
-/// Why some interfaces are missing.
+/// The errors of the interfaces that could not be set up.
 pub(crate) type DeviceErrors = BTreeMap<Purpose, DeviceError>;
 
-/// The interfaces of this machine.
+/// The manager of this node's interfaces.
 #[derive(Debug)]
 pub(crate) struct Devices {
-    kernel: Netlink,
-    /// The group that its own interfaces are in. Those that are being deleted are in the next one.
-    mark: u32,
+    netlink: Netlink,
+    /// The link group of our interfaces. Those being deleted move to the next group number.
+    link_group: u32,
     links: Links,
-    graves: DeletionQueue,
-    /// Ports as they were given away.
-    settled: BTreeMap<Uuid, Settled>,
-    /// The interface that leads to where guests are answered. One of an earlier process leads to where nobody is.
-    to_room: Option<u32>,
+    deletions: DeletionQueue,
+    configured_ports: BTreeMap<Uuid, ConfiguredPort>,
+    /// The index of the guest services link, if this process created it. An earlier process's link leads to a
+    /// namespace without servers.
+    services_link: Option<u32>,
     nat: nat::Nat,
 }
 
-/// A port as it was given away.
+/// A port's state when it was last configured.
 #[derive(Debug)]
-struct Settled {
-    plug: Arc<Plug>,
+struct ConfiguredPort {
+    plug: Arc<LocalPort>,
     interface: u32,
-    /// `None`: it is in none, or nobody knows in which one.
-    namespace: Option<Identity>,
+    /// `None` if the port is not in a namespace, or the namespace is unknown.
+    namespace: Option<NamespaceId>,
 }
 
-/// What the machine is to have.
+/// The node's desired interfaces.
 #[derive(Debug, Default)]
 pub(crate) struct DeviceSpecs {
-    pub(crate) plugs: BTreeMap<Uuid, Arc<Plug>>,
-    /// How networks are reached that are there without the cloud.
-    pub(crate) outsides: BTreeMap<Vni, Outside>,
-    /// Where guests are answered; `None`: nowhere.
-    pub(crate) room: Option<Arc<ServiceNamespace>>,
-    /// `None`: the usual one.
+    pub(crate) plugs: BTreeMap<Uuid, Arc<LocalPort>>,
+    /// The uplinks to physical networks.
+    pub(crate) uplinks: BTreeMap<Vni, Uplink>,
+    /// `None` if guest services are unavailable.
+    pub(crate) service_namespace: Option<Arc<ServiceNamespace>>,
+    /// `None` selects [`VXLAN_PORT`].
     pub(crate) vxlan_port: Option<u16>,
 }
 
@@ -89,54 +91,56 @@ impl DeviceSpecs {
         self.vxlan_port.unwrap_or(VXLAN_PORT)
     }
 
-    /// Whether others are the same, as far as that is known without looking at the ports.
-    pub(crate) fn are(&self, others: &Self) -> bool {
-        let mut plugs = self.plugs.iter().zip(&others.plugs);
-        self.plugs.len() == others.plugs.len()
-            && plugs.all(|((id, plug), (other, known))| id == other && Arc::ptr_eq(plug, known))
-            && self.outsides == others.outsides
+    /// Returns whether both have the same ports and uplinks. Ports are compared by pointer.
+    pub(crate) fn is_same_as(&self, other_specs: &Self) -> bool {
+        let mut plugs = self.plugs.iter().zip(&other_specs.plugs);
+        self.plugs.len() == other_specs.plugs.len()
+            && plugs
+                .all(|((id, plug), (other_id, other_plug))| id == other_id && Arc::ptr_eq(plug, other_plug))
+            && self.uplinks == other_specs.uplinks
     }
 }
 
-/// The way to a network that is there without the cloud.
+/// The node's connection to a physical network.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Outside {
-    /// What machines call that network.
+pub(crate) struct Uplink {
+    /// The physical network's name.
     pub(crate) physical: String,
-    /// By which interface this machine gets there; `None`: it does not.
+    /// The interface configured for that network on this node, if any.
     pub(crate) interface: Option<String>,
-    /// The number of a VLAN there, and what the interface for that is called.
+    /// The VLAN ID and the name of the VLAN interface.
     pub(crate) vlan: Option<(u16, String)>,
 }
 
-/// What the machine has.
+/// The interfaces that exist after reconciliation.
 #[derive(Debug, Default)]
-pub(crate) struct Arranged {
-    pub(crate) here: LocalState,
-    /// `None`: the machine cannot exchange packets with others.
+pub(crate) struct DeviceState {
+    pub(crate) local: LocalState,
+    /// The overlay device's index. Without it, the node cannot exchange packets with other nodes.
     pub(crate) overlay: Option<u32>,
-    /// The way to where guests are answered; `None`: they are not.
+    /// The index of the guest services link, if it exists.
     pub(crate) services: Option<u32>,
     pub(crate) errors: DeviceErrors,
-    /// The ports of load balancers, by the node's own ends of them.
+    /// Load balancer ports, by the interface index of the node's end.
     pub(crate) vips: BTreeMap<u32, Uuid>,
     /// The node's own addresses, if it has uplinks.
     pub(crate) addresses: Vec<std::net::IpAddr>,
     pub(crate) vxlan_port: u16,
 }
 
-impl Arranged {
-    /// Leaves out an interface at which the program does not run, so that [`Devices::open`] does not put it up.
-    pub(crate) fn leave_out(&mut self, interface: u32, error: prismnet_ebpf::Error) {
-        let LocalState { devices, outsides } = &mut self.here;
+impl DeviceState {
+    /// Excludes an interface to which the program could not be attached, so that [`Devices::activate`] leaves
+    /// it down.
+    pub(crate) fn exclude(&mut self, interface: u32, error: prismnet_ebpf::Error) {
+        let LocalState { devices, outsides: uplinks } = &mut self.local;
         let port = devices.iter().find(|(_, device)| device.interface == interface).map(|(id, _)| *id);
-        let outside = outsides.iter().find(|(_, index)| **index == interface).map(|(vni, _)| *vni);
+        let uplink = uplinks.iter().find(|(_, index)| **index == interface).map(|(vni, _)| *vni);
         let purpose = if let Some(id) = port.or_else(|| self.vips.remove(&interface)) {
             devices.remove(&id);
             Purpose::Port(id)
-        } else if let Some(vni) = outside {
-            outsides.remove(&vni);
-            Purpose::Outside(vni)
+        } else if let Some(vni) = uplink {
+            uplinks.remove(&vni);
+            Purpose::Uplink(vni)
         } else if self.overlay == Some(interface) {
             self.overlay = None;
             Purpose::Overlay
@@ -148,50 +152,52 @@ impl Arranged {
     }
 }
 
-/// The group that the interfaces of a machine are in, by its name: another one may be in the same network namespace.
-fn mark_of(machine: &str) -> u32 {
-    // FNV-1a, of which an even number is made.
+/// Derives a node's link group from its name, because several nodes may share a network namespace.
+fn link_group_for(node: &str) -> u32 {
+    // FNV-1a, reduced to an even number.
     let add = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    0x504e_0000 | ((machine.bytes().fold(0x811c_9dc5, add) >> 16) & 0xfffe)
+    let hash = node.bytes().fold(0x811c_9dc5, add);
+    0x504e_0000 | ((hash >> 16) & 0xfffe)
 }
 
 impl Devices {
-    /// Finds out what there is, in the network namespace of this thread.
-    pub(crate) fn find(machine: &str) -> io::Result<Self> {
-        let mut kernel = Netlink::open()?;
+    /// Reads the existing interfaces in this thread's network namespace.
+    pub(crate) fn discover(node: &str) -> io::Result<Self> {
+        let mut netlink = Netlink::open()?;
         Ok(Self {
-            links: Links::read(&mut kernel)?,
-            kernel,
-            mark: mark_of(machine),
-            graves: DeletionQueue::default(),
-            settled: BTreeMap::new(),
-            to_room: None,
+            links: Links::read(&mut netlink)?,
+            netlink,
+            link_group: link_group_for(node),
+            deletions: DeletionQueue::default(),
+            configured_ports: BTreeMap::new(),
+            services_link: None,
             nat: nat::Nat::default(),
         })
     }
 
-    /// Whether there is something in the news that is not known already.
-    pub(crate) fn is_new(&self, news: &LinkEvents) -> bool {
-        news.is_new(&self.links)
+    /// Returns whether the events differ from the cached state.
+    pub(crate) fn is_changed_by(&self, events: &LinkEvents) -> bool {
+        events.differs_from(&self.links)
     }
 
-    /// Takes over what has happened.
-    pub(crate) fn learn(&mut self, news: LinkEvents) -> io::Result<()> {
-        if self.links.learn(news) { self.read() } else { Ok(()) }
+    /// Applies link events to the cache, and reloads it if events were lost.
+    pub(crate) fn apply_events(&mut self, events: LinkEvents) -> io::Result<()> {
+        if self.links.apply_events(events) { self.reload() } else { Ok(()) }
     }
 
-    /// Finds out anew what there is.
-    pub(crate) fn read(&mut self) -> io::Result<()> {
-        self.links = Links::read(&mut self.kernel)?;
+    /// Reloads all interfaces from the kernel.
+    pub(crate) fn reload(&mut self) -> io::Result<()> {
+        self.links = Links::read(&mut self.netlink)?;
         Ok(())
     }
 
-    /// Finds ports whose files lead to other namespaces than before, which the kernel tells nobody. They are looked at anew.
-    pub(crate) fn look(&mut self) {
-        self.settled.retain(|_, settled| match &settled.plug.place {
-            // While there is no file, the namespace may be there all the same.
+    /// Marks ports for reconfiguration if their path now refers to another namespace. The kernel sends no
+    /// event for that.
+    pub(crate) fn check_namespaces(&mut self) {
+        self.configured_ports.retain(|_, configured| match &configured.plug.attachment {
+            // A namespace can outlive its file.
             PlugRecord::Namespace { path, .. } => {
-                namespace::identity(path).is_none_or(|now| settled.namespace == Some(now))
+                namespace::identity(path).is_none_or(|current| configured.namespace == Some(current))
             }
             PlugRecord::Tap { .. } | PlugRecord::Host { .. } => true,
         });

@@ -1,8 +1,8 @@
-//! The only place where networks, and all that is in them, are created, changed and deleted.
+//! The only module that creates, updates and deletes networks and their resources.
 //!
-//! A [`Change`] reads what it depends on, decides, and is committed under compares of all that it has read; `photon-records` decides it again
-//! if somebody else was first. What only one can have (an address, a MAC address, the number of a network) is a key that the commit creates,
-//! so no two processes give it out, whatever each of them knows.
+//! A [`Change`] is an optimistic transaction: its commit is conditional on everything that it read, and
+//! `photon-records` reruns it on a conflict. Each unique value (an IP address, a MAC address, a VNI) is a key
+//! that the commit must create, so two processes can never allocate the same one.
 
 mod access;
 mod address_cache;
@@ -44,7 +44,7 @@ pub(crate) use self::{
     address_cache::AddressCache,
     address_groups::{CreateAddressGroup, DeleteAddressGroup, UpdateAddressGroup},
     floating_ips::{CreateFloatingIp, DeleteFloatingIp, UpdateFloatingIp},
-    groups::{CreateGroup, CreateUsualGroup, DeleteGroup, UpdateGroup},
+    groups::{CreateDefaultGroup, CreateGroup, DeleteGroup, UpdateGroup},
     hosts::{AttachHosts, ClaimAddress, CreateVip, EnsureDefaultNetwork},
     interfaces::{ConnectSubnet, DisconnectSubnet},
     networks::{CreateNetwork, DeleteNetwork, UpdateNetwork},
@@ -63,27 +63,27 @@ use crate::{
     spec::{Invalid, quoted},
 };
 
-/// Why something was not changed, or not found.
+/// An error from reading or changing a resource.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("there is no {} {named:?} in the project", kind.word())]
-    Missing { kind: Kind, named: String },
-    #[error("the project already has a {} {name:?}", kind.word())]
+    #[error("there is no {} {name_or_id:?} in the project", kind.display_name())]
+    Missing { kind: Kind, name_or_id: String },
+    #[error("the project already has a {} {name:?}", kind.display_name())]
     Exists { kind: Kind, name: String },
     #[error("the security group allows this already, by rule {rule}")]
-    SameRule { rule: Uuid },
-    #[error("two of the new rules are identical: {said}")]
-    RuleTwice { said: String },
+    RuleExists { rule: Uuid },
+    #[error("two of the new rules are identical: {rule}")]
+    DuplicateRule { rule: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
-    #[error("the {} is in use by {}{}", kind.word(), whom(by, user), instead(*kind, by))]
+    #[error("the {} is in use by {}{}", kind.display_name(), describe_user(by, user), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: String, user: String },
     #[error("expected_version: the current version is {found}, not {expected}")]
-    Changed { expected: Version, found: Version },
+    VersionMismatch { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] QuotaError),
+    Quota(#[from] QuotaError),
     #[error("{0}")]
     Conflict(&'static str),
     #[error("{address} is already in use in the network")]
@@ -91,7 +91,7 @@ pub(crate) enum EditError {
     #[error("a port of the network has the MAC address {mac} already")]
     MacTaken { mac: Mac },
     #[error("the subnet {subnet} has no address left")]
-    NoneLeft { subnet: IpNet },
+    SubnetExhausted { subnet: IpNet },
     #[error(
         "the project has reached its budget with {used} addresses of {subnet}; release some, or ask an operator for more --external-addresses"
     )]
@@ -99,7 +99,7 @@ pub(crate) enum EditError {
     #[error("{cidr} overlaps {other}, which already exists")]
     Overlaps { cidr: IpNet, other: IpNet },
     #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
-    TooMuch,
+    TooLarge,
     #[error("too many concurrent changes to the same resource; try again")]
     Contended,
     #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
@@ -108,13 +108,14 @@ pub(crate) enum EditError {
     Store(#[from] StoreError),
 }
 
-/// Who uses something. Of what other projects have, nobody is told the id.
-fn whom(by: &str, user: &str) -> String {
+/// Describes the dependent resource. `user` is empty if it belongs to another project, whose IDs must not be
+/// revealed.
+fn describe_user(by: &str, user: &str) -> String {
     if user.is_empty() { by.to_owned() } else { format!("{by} {user}") }
 }
 
-/// What to do about a use that is not obvious.
-fn instead(kind: Kind, by: &str) -> &'static str {
+/// Returns advice for the dependencies whose fix is not obvious.
+fn in_use_hint(kind: Kind, by: &str) -> &'static str {
     match (kind, by) {
         (Kind::Port, "router") => "; disconnect the subnet from it, or remove its external network, instead",
         (Kind::Port, "floating IP") => "; change or delete that instead",
@@ -130,7 +131,7 @@ fn instead(kind: Kind, by: &str) -> &'static str {
 impl From<CommitError> for EditError {
     fn from(error: CommitError) -> Self {
         match error {
-            CommitError::TooMuch => Self::TooMuch,
+            CommitError::TooMuch => Self::TooLarge,
             CommitError::Contended => Self::Contended,
             CommitError::Busy => Self::Busy,
             CommitError::Store(error) => Self::Store(error),
@@ -150,10 +151,10 @@ impl From<PageError> for EditError {
 }
 
 impl EditError {
-    /// What was wrong was in one of several things of the same request.
+    /// Prefixes a validation error's field with `list[index]`.
     fn within(self, list: &str, index: usize) -> Self {
         match self {
-            Self::Invalid(invalid) => Self::Invalid(invalid.within(list, index)),
+            Self::Invalid(invalid) => Self::Invalid(invalid.at_index(list, index)),
             other => other,
         }
     }
@@ -163,40 +164,42 @@ impl EditError {
     }
 }
 
-/// A change that is decided by what there is.
+/// A read-modify-write operation on a project's records.
 pub(crate) trait Change: Sync {
-    /// What it has made.
-    type Made: Send;
+    /// The operation's result.
+    type Output: Send;
 
-    /// Keys of records that it reads in any case, and compares, and prefixes of what it lists. They are read together with the project's record, so
-    /// nothing belongs here that is right only for as long as that stays as it is.
-    fn wants(&self, _project: &str) -> Vec<String> {
+    /// Returns the keys that the change always reads and compares, and the prefixes that it lists.
+    ///
+    /// They are fetched in parallel with the project's record. Do not include reads whose validity is guarded
+    /// only by that record's version.
+    fn prefetch_keys(&self, _project: &str) -> Vec<String> {
         Vec::new()
     }
 
-    /// Puts the change together.
+    /// Validates the change and stages its writes. Runs again after a conflict.
     fn decide(
         &self,
         transaction: &mut Transaction<'_, '_>,
-    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, EditError>> + Send;
 }
 
-/// Reads and changes what projects have. Clones share the queues.
+/// Reads and changes projects' resources. Clones share the transaction queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
     runner: TransactionRunner,
-    known: AddressCache,
+    address_cache: AddressCache,
     pub(crate) metadata: MetadataBudget,
-    /// Several things of a kind may have the same name.
-    is_neutrons: bool,
+    /// See [`Self::as_neutron`].
+    has_neutron_semantics: bool,
 }
 
 impl Editor {
-    pub(crate) fn new(store: ServiceStore, known: AddressCache) -> Self {
+    pub(crate) fn new(store: ServiceStore, address_cache: AddressCache) -> Self {
         let kinds =
             &["networks", "subnets", "ports", "groups", "rules", "address-groups", "routers", "floating-ips"];
         let metadata = MetadataBudget::new(keys::PREFIX, kinds);
-        Self { runner: TransactionRunner::new(store), known, metadata, is_neutrons: false }
+        Self { runner: TransactionRunner::new(store), address_cache, metadata, has_neutron_semantics: false }
     }
 
     /// Makes the default budgets wait until `gate` opens.
@@ -204,23 +207,23 @@ impl Editor {
         Self { metadata: self.metadata.with_gate(gate), ..self }
     }
 
-    /// The same, as Neutron has it: several things of a kind may have the same name.
+    /// Returns an editor with Neutron's semantics, which allow duplicate names.
     pub(crate) fn as_neutron(&self) -> Self {
-        Self { is_neutrons: true, ..self.clone() }
+        Self { has_neutron_semantics: true, ..self.clone() }
     }
 
-    /// Carries out a change in a project; returns what it has made, and the version of the change.
+    /// Commits a change in a project. Returns its output and the commit's version.
     pub(crate) async fn edit<C: Change>(
         &self,
         project: &str,
         author: &Author,
         change: &C,
-    ) -> Result<(C::Made, Version), EditError> {
+    ) -> Result<(C::Output, Version), EditError> {
         self.runner.edit(project, &Edit { editor: self, project, author, change }).await
     }
 }
 
-/// A change, and where and by whom it is made.
+/// A change with its project and author.
 struct Edit<'a, C> {
     editor: &'a Editor,
     project: &'a str,
@@ -229,22 +232,22 @@ struct Edit<'a, C> {
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Made = C::Made;
+    type Output = C::Output;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
-        let mut wanted = self.change.wants(self.project);
-        wanted.push(keys::project(self.project));
-        records.fetch(wanted).await?;
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {
+        let mut prefetch = self.change.prefetch_keys(self.project);
+        prefetch.push(keys::project(self.project));
+        records.fetch(prefetch).await?;
         let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
-        let made = self.change.decide(&mut transaction).await?;
+        let output = self.change.decide(&mut transaction).await?;
         let is_operator = self.author.is_operator;
         self.editor
             .metadata
-            .admit(transaction.records, self.project, &mut transaction.held, is_operator)
+            .admit(transaction.records, self.project, &mut transaction.usage, is_operator)
             .await?;
         transaction.finish()?;
-        Ok(made)
+        Ok(output)
     }
 }
 

@@ -1,11 +1,12 @@
 //! The on-disk log of each port's flows and denied packets.
 //!
-//! The program in the kernel notes it ([`prismnet_ebpf::Records`]), also while there is no process. A thread of the reconciler's takes the notes every fifth
-//! of a second, gives them the names that people know, and appends them to files: one JSON object a line ([`Line`]). The API reads these files.
+//! The eBPF program writes records to a ring buffer ([`prismnet_ebpf::Records`]), even while no process runs.
+//! A thread owned by the reconciler drains it every 200 ms, adds the project, port and rule IDs, and appends
+//! the records to JSON Lines files ([`Line`]). The API reads those files.
 //!
 //! # Invariants
-//! - What is missing is counted, whether the kernel had no room for it, nobody knows the port any more, or the disk was full.
-//! - The files take so much room and no more; the oldest ones go first.
+//! - Lost records are counted, whether the ring buffer was full, the port was unknown or the disk was full.
+//! - The files' total size is bounded. The oldest files are deleted first.
 
 mod files;
 mod line;
@@ -21,34 +22,31 @@ pub(crate) use self::{
     recorder::Recorder,
 };
 
-/// What a machine has written down, for who reads it. Clones are of the same.
+/// Read access to a node's flow log. Clones share the counter of lost records.
 #[derive(Debug, Clone)]
-pub(crate) struct Archive {
-    folder: PathBuf,
-    /// Records that are missing.
+pub(crate) struct FlowLog {
+    dir: PathBuf,
     lost: Counter,
 }
 
-impl Archive {
-    pub(crate) fn new(folder: PathBuf) -> Self {
-        Self { folder, lost: Counter::default() }
+impl FlowLog {
+    pub(crate) fn new(dir: PathBuf) -> Self {
+        Self { dir, lost: Counter::default() }
     }
 
-    /// How many records are missing, for metrics as well.
+    /// Returns the counter of lost records, which is also exported as a metric.
     pub(crate) fn lost(&self) -> &Counter {
         &self.lost
     }
 
-    /// Lines from a position on, or from a time on if there is none. It reads so much at a time that nobody waits long.
-    ///
-    /// # Errors
-    /// The files cannot be read.
+    /// Reads one page of lines, starting at `from` or else at `since_unix_ms`. The page size is limited to
+    /// bound latency.
     pub(crate) fn read(
         &self,
         from: Option<Position>,
         since_unix_ms: u64,
-        is_wanted: impl Fn(&Line) -> bool,
+        filter: impl Fn(&Line) -> bool,
     ) -> io::Result<Page> {
-        files::read(&self.folder, from, since_unix_ms, is_wanted)
+        files::read(&self.dir, from, since_unix_ms, filter)
     }
 }

@@ -1,19 +1,27 @@
-//! PrismNET: networks that are real, isolated, and can explain themselves.
+//! The PrismNET server: isolated virtual networks with built-in diagnostics.
 //!
-//! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit: `api` (gRPC shells, and
-//! Neutron's REST API in `api::neutron`) → `spec` (what is accepted, pure) → `editor` (reads, decides, commits, and decides again when somebody
-//! was first); which address a port gets, `ipam` chooses. The **machine half** turns records into packets that arrive: `wanted` (the records that
-//! packets are handled by) → `plan` (networks as `prismnet-fabric` has them, and the tables that this makes) → `reconciler` (compares with what the
-//! kernel has, and changes what differs) → `devices` (interfaces) and `prismnet-ebpf` (the program and its tables). What guests ask the network
-//! itself, `services` answers. What a machine makes of it, it writes down by `reports`, and `status` explains it to people; which flows its ports
-//! have had, `flows` writes down. Who reaches whom, and what stops packets, `why` tells by the same networks as machines have them, or by the program
-//! itself.
+//! The control plane and the node agent meet only in the store.
+//!
+//! The **control plane** turns an API call into one commit: `api` (gRPC handlers, and Neutron's REST API in
+//! `api::neutron`) → `spec` (pure validation) → `editor` (optimistic transactions, retried on conflict).
+//! `ipam` allocates addresses.
+//!
+//! The **node agent** programs the kernel from the records: `desired_state` (the records that affect
+//! forwarding) → `plan` (the `prismnet-fabric` model and its table rows) → `reconciler` (applies the
+//! difference to the kernel) → `devices` (interfaces) and `prismnet-ebpf` (the program and its tables).
+//! `services` serves DHCP, DNS and metadata to guests.
+//!
+//! For diagnostics, `reports` publishes each node's status, `status` presents it to users, and `flows` writes
+//! flow logs. `why` analyses reachability, either with the model that the nodes use or by tracing the eBPF
+//! program.
 //!
 //! # Invariants
-//! - A change is one commit, and takes effect whole or not at all. No address, MAC address or number of a network is ever given out twice.
-//! - Nothing in use is deleted, and nothing is created in what is going.
-//! - No packet waits for this process: the program and its tables go on when it ends, and without the database.
-//! - The process touches only what it has made itself, and leaves nothing behind when the last port has gone.
+//! - A change is one atomic commit. No IP address, MAC address or VNI is ever allocated twice.
+//! - A resource in use cannot be deleted, and nothing can be created in a resource that is being deleted.
+//! - Forwarding does not depend on this process: the program and its tables keep working without it and
+//!   without the database.
+//! - The process modifies only kernel objects that it created, and removes them all after the last port is
+//!   gone.
 
 mod access;
 mod api;

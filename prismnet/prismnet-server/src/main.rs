@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Serves the many small allocations of each change; see also flaredb-server's.
+/// Every change causes many small allocations. See also the allocator in flaredb-server.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,6 +1,6 @@
-//! PrismNET's part of the metadata store: its namespace, its keys and records.
+//! PrismNET's part of the metadata store: its namespace, keys and records.
 //!
-//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! The rest of the crate reads and writes through [`ServiceStore`], regardless of the backend.
 
 pub(crate) mod backends;
 pub(crate) mod isolation;
@@ -10,8 +10,8 @@ pub(crate) mod records;
 
 use metadata_store::{LazyStore, Namespace};
 
-/// The namespace, by the table that all services share.
+/// PrismNET's entry in the namespace table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "prismnet", prefix: keys::PREFIX };
 
-/// PrismNET's metadata store, whatever the backend, and before there is one.
+/// A backend-independent handle to PrismNET's metadata store. It can exist before the backend is opened.
 pub(crate) type ServiceStore = LazyStore;

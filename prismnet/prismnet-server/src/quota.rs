@@ -4,17 +4,18 @@ use photon_records::Countable;
 
 use crate::metadata::keys::Kind;
 
-/// What a project has, and may have.
+/// A project's resource counts and limits.
 pub(crate) type QuotaUsage = photon_records::QuotaUsage<Kind>;
 
-/// Why a project does not get something, or is not closed.
+/// The reason why a project cannot allocate a resource or cannot be closed.
 pub(crate) type QuotaError = photon_records::QuotaError<Kind>;
 
-/// What packets pass. A project that has none of these can be closed; groups alone do nothing, and go with the project.
+/// The resources that carry traffic. A project without any of them can be closed. Groups have no effect on
+/// their own and are deleted with the project.
 pub(crate) const DELETION_BLOCKERS: [Kind; 4] = [Kind::Network, Kind::Port, Kind::Router, Kind::FloatingIp];
 
-/// What a kind is called in quotas, as in Neutron's.
-pub(crate) fn resource(kind: Kind) -> &'static str {
+/// Returns a kind's quota name, which is the same as in Neutron.
+pub(crate) fn resource_name(kind: Kind) -> &'static str {
     match kind {
         Kind::Network => "network",
         Kind::Subnet => "subnet",
@@ -29,11 +30,11 @@ pub(crate) fn resource(kind: Kind) -> &'static str {
 
 impl Countable for Kind {
     fn name(self) -> &'static str {
-        resource(self)
+        resource_name(self)
     }
 
     fn word(self) -> &'static str {
-        Self::word(self)
+        Self::display_name(self)
     }
 
     fn usual_max(self) -> u64 {
@@ -51,25 +52,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn closed_project_had_nothing_and_gets_nothing() {
-        let mut held = QuotaUsage::default();
-        held.gain(Kind::Group, 1).unwrap();
-        held.gain(Kind::Network, 1).unwrap();
-        let refused = held.close(&DELETION_BLOCKERS).unwrap_err();
-        assert_eq!(refused.to_string(), "the project has 1 network, which must be deleted first");
-        held.lose(Kind::Network, 1);
-        held.close(&DELETION_BLOCKERS).unwrap();
-        assert_eq!(held.gain(Kind::Network, 1), Err(QuotaError::Closed));
+    fn project_closes_only_without_blockers_and_then_rejects_allocations() {
+        let mut usage = QuotaUsage::default();
+        usage.allocate(Kind::Group, 1).unwrap();
+        usage.allocate(Kind::Network, 1).unwrap();
+        let error = usage.close(&DELETION_BLOCKERS).unwrap_err();
+        assert_eq!(error.to_string(), "the project has 1 network, which must be deleted first");
+        usage.release(Kind::Network, 1);
+        usage.close(&DELETION_BLOCKERS).unwrap();
+        assert_eq!(usage.allocate(Kind::Network, 1), Err(QuotaError::Closed));
     }
 
-    /// Records that earlier versions have written are read for ever.
+    /// Records written by earlier versions must stay readable.
     #[test]
-    fn record_keeps_its_form() {
-        let mut held = QuotaUsage::default();
-        held.gain(Kind::Port, 2).unwrap();
-        held.limit(Kind::Group, 7);
-        let written = metadata_store::encode(&held).unwrap();
+    fn quota_record_encoding_is_stable() {
+        let mut usage = QuotaUsage::default();
+        usage.allocate(Kind::Port, 2).unwrap();
+        usage.limit(Kind::Group, 7);
+        let encoded = metadata_store::encode(&usage).unwrap();
         let expected = r#"{"kind":"Project","schema":1,"record":{"stocks":{"port":{"count":2},"security_group":{"count":0,"limit":7}}}}"#;
-        assert_eq!(String::from_utf8(written.to_vec()).unwrap(), expected);
+        assert_eq!(String::from_utf8(encoded.to_vec()).unwrap(), expected);
     }
 }

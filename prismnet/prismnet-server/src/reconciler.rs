@@ -1,11 +1,12 @@
-//! The reconciler: compares the desired state with the kernel's, and changes what differs.
+//! The reconciler: compares the desired state with the kernel's and applies the differences.
 //!
-//! It is woken by plans, by whoever changes an interface, and by a timer, and looks at everything each time; what did not work is tried again by the
-//! next look. Whoever comes has rules before anybody can reach them, and gets packets last; whoever goes gets no packets first. `worker` does that,
-//! by `tables` (what the program is to know) and `crate::devices`.
+//! It runs on every new plan, on interface changes and on a timer. Each pass considers the whole state, so
+//! failures are retried by the next pass. A new port gets its rules before it becomes reachable, and traffic
+//! is enabled last. For a removed port, traffic is disabled first. `worker` implements this, using `tables`
+//! (the desired eBPF tables) and `crate::devices`.
 //!
-//! Packets go on when the process ends. Only one process at a time changes the kernel. When the last port is gone and the process ends in good order,
-//! it leaves nothing there.
+//! Forwarding continues when the process exits. Only one process at a time modifies the kernel. On a clean
+//! shutdown with no ports left, the process removes all its kernel state.
 
 mod announcer;
 mod capacity;
@@ -32,8 +33,8 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::tracer::{TraceError, Tracer, Way};
-use self::{announcer::Announcer, drops::Drops, isolator::Isolator, tracer::Attempt, worker::Worker};
+pub(crate) use self::tracer::{PacketOrigin, TraceError, Tracer};
+use self::{announcer::Announcer, drops::DropCounters, isolator::Isolator, tracer::TraceJob, worker::Worker};
 use crate::{
     budget::Ledger,
     config::{Config, NodeConfig},
@@ -41,56 +42,65 @@ use crate::{
     devices::{LinkEvents, LinkMonitor, ServiceNamespace},
     editor::Editor,
     encryption,
-    flows::{Archive, Recorder},
-    metadata::{keys, records::MachineRecord},
+    flows::{FlowLog, Recorder},
+    metadata::{keys, records::NodeStatusRecord},
     plan::{Plan, Site},
-    reports::Reports,
+    reports::StatusReporter,
     services::{self, GuestDirectory, Instances},
 };
 
-/// Where the kernel keeps programs and tables that outlive processes.
-const PINS: &str = "/sys/fs/bpf/prismnet";
-/// Between two looks without a reason. So long somebody's interface or program may be missing.
-const TICK: Duration = Duration::from_millis(500);
-/// Between two writes of how the machine is. Whoever waits for it asks the process itself, if that is possible.
-const PAUSE: Duration = Duration::from_millis(10);
-/// How long a new process waits for the records until it takes over without them.
-const KNOWN_WITHIN: Duration = Duration::from_secs(10);
+/// The bpffs directory where programs and maps are pinned so that they outlive the process.
+const PIN_DIR: &str = "/sys/fs/bpf/prismnet";
+/// The interval between periodic passes. It bounds how long a port's interface or program can be missing.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(500);
+/// The minimum interval between writes of the node's status. Callers that wait for a change query the process
+/// directly when they can.
+const STATUS_WRITE_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a new process waits for the records before it takes over without them.
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where flows are written down, below `data_dir`.
-const FLOWS: &str = "flows";
+/// The flow log directory, relative to `data_dir`.
+const FLOWS_DIR: &str = "flows";
 
-/// What a machine can say of its packets.
+/// Gives the API access to this node's flow logs, packet tracer, plan and status.
 #[derive(Debug, Clone)]
-pub(crate) struct Witness {
-    pub(crate) archive: Archive,
-    pub(crate) trials: Tracer,
+pub(crate) struct NodeDiagnostics {
+    pub(crate) archive: FlowLog,
+    pub(crate) tracer: Tracer,
     pub(crate) vxlan_port: u16,
     pub(crate) plans: watch::Receiver<Arc<Plan>>,
-    /// How the machine is.
-    pub(crate) reports: watch::Receiver<MachineRecord>,
+    /// The node's current status.
+    pub(crate) reports: watch::Receiver<NodeStatusRecord>,
 }
 
-/// Starts the machine's part: what follows the records, what keeps the kernel by them, and what tells how that goes.
+/// Starts the node's tasks: the informer that watches the records, the reconciler and the status reporters.
 pub(crate) fn start(
     node: &NodeConfig,
     config: &Config,
     editor: &Editor,
     verdicts: Verdicts,
     context: &Context,
-) -> Result<Witness, StartError> {
-    let (name, address, store) = (node.machine()?, node.reached_at(), editor.store());
+) -> Result<NodeDiagnostics, StartError> {
+    let name = node.node_name()?;
+    let address = node.tunnel_address();
+    let store = editor.store();
     let condition = context.health.condition("networks");
-    let first = Plan::new(Site::new(name.clone(), address));
-    let (feed, plans) =
-        Informer::<DesiredState, Plan>::new(store.clone(), keys::PREFIX, &config.data_dir, first, condition)?;
-    let feed = feed.pass_on(&context.takeover);
-    context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
-    let (drops, reports) =
-        (Drops::default(), Reports::new(config.registry.machine(), config.asked_at(context)));
+    let empty_plan = Plan::new(Site::new(name.clone(), address));
+    let (informer, plans) = Informer::<DesiredState, Plan>::new(
+        store.clone(),
+        keys::PREFIX,
+        &config.data_dir,
+        empty_plan,
+        condition,
+    )?;
+    let informer = informer.with_takeover(&context.takeover);
+    context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
+    let drops = DropCounters::default();
+    let reports = StatusReporter::new(config.registry.node_name(), config.advertised_url(context));
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(drops.clone())));
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
-    let host = host::tell(
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
+    let host_task = host::publish(
         keys::host(&name),
         address,
         node.clone(),
@@ -98,36 +108,40 @@ pub(crate) fn start(
         takeover.clone(),
         draining.clone(),
     );
-    context.tasks.spawn("host", host);
-    let (key, heard) = (keys::machine(&name), reports.subscribe());
-    let told = photon_records::report_status(
+    context.tasks.spawn("host", host_task);
+    let key = keys::node_status(&name);
+    let status_updates = reports.subscribe();
+    let status_task = photon_records::report_status(
         key,
-        heard.clone(),
-        PAUSE,
+        status_updates.clone(),
+        STATUS_WRITE_INTERVAL,
         store.clone(),
         takeover.clone(),
         draining.clone(),
     );
-    context.tasks.spawn("machine", told);
+    context.tasks.spawn("machine", status_task);
     let ledger = Ledger::default();
     context.metrics.register_unprefixed(|registry| registry.register_collector(Box::new(ledger.clone())));
-    let (guests, books) = watch::channel(Arc::new(GuestDirectory::default()));
-    let room = ServiceNamespace::new().inspect_err(unheard).ok().map(Arc::new);
-    if let Some(room) = &room {
+    let (guests, guest_directory) = watch::channel(Arc::new(GuestDirectory::default()));
+    let service_namespace =
+        ServiceNamespace::new().inspect_err(log_service_namespace_error).ok().map(Arc::new);
+    if let Some(service_namespace) = &service_namespace {
         let instances = Instances::new(node.instances.as_deref(), context)?;
-        let shared = services::ServiceContext::new(books, ledger.clone(), &context.metrics);
-        services::start(room, shared, node, instances, editor, context)?;
+        let service_context =
+            services::ServiceContext::new(guest_directory, ledger.clone(), &context.metrics);
+        services::start(service_namespace, service_context, node, instances, editor, context)?;
     }
-    let archive = Archive::new(config.data_dir.join(FLOWS));
-    let (help, lost) = ("Lost flow records", archive.lost().clone());
-    context.metrics.register(|registry| registry.register("lost_flow_records", help, lost));
+    let archive = FlowLog::new(config.data_dir.join(FLOWS_DIR));
+    let help = "Lost flow records";
+    let lost_records = archive.lost().clone();
+    context.metrics.register(|registry| registry.register("lost_flow_records", help, lost_records));
     let recorder = Recorder::new(archive.clone(), guests.subscribe(), plans.clone());
     let uplinks = context.health.condition("uplinks");
     uplinks.ok();
     let worker = Worker::new(
         name,
         (node.clone(), Announcer::new(verdicts), uplinks),
-        (room, guests),
+        (service_namespace, guests),
         (reports, recorder),
         drops,
         Isolator::new(
@@ -137,97 +151,98 @@ pub(crate) fn start(
             context.health.notice("budgets"),
         ),
     );
-    let (trials, attempts) = Tracer::new();
+    let (tracer, trace_requests) = Tracer::new();
     let barrier = encryption::start(node, &config.data_dir, store, plans.clone(), context)?;
-    context
-        .tasks
-        .spawn_critical("reconciler", keep(worker, plans.clone(), attempts, barrier, takeover, draining));
-    Ok(Witness {
+    let reconciler = run(worker, plans.clone(), trace_requests, barrier, takeover, draining);
+    context.tasks.spawn_critical("reconciler", reconciler);
+    Ok(NodeDiagnostics {
         archive,
-        trials,
+        tracer,
         vxlan_port: node.vxlan_port.unwrap_or(crate::devices::VXLAN_PORT),
-        reports: heard,
+        reports: status_updates,
         plans,
     })
 }
 
-async fn keep(
+async fn run(
     mut worker: Worker,
     mut plans: watch::Receiver<Arc<Plan>>,
-    attempts: mpsc::Receiver<Attempt>,
+    trace_requests: mpsc::Receiver<TraceJob>,
     mut barrier: encryption::Barrier,
     takeover: Takeover,
     draining: CancellationToken,
 ) -> Result<(), JoinError> {
-    let begins = async {
-        // An old process goes on until this one knows what is wanted. Where there are no records, there is nothing to know.
-        drop(timeout(KNOWN_WITHIN, plans.wait_for(|plan| plan.version > Version::ABSENT)).await);
+    let acquire_turn = async {
+        // The old process keeps running until this one has loaded the desired state. The timeout covers a
+        // store without records.
+        drop(timeout(INITIAL_SYNC_TIMEOUT, plans.wait_for(|plan| plan.version > Version::ABSENT)).await);
         takeover.succeed().await;
         barrier.wait().await;
         takeover.turn().await
     };
-    let Some(_turn) = draining.run_until_cancelled(begins).await else { return Ok(()) };
-    let mut alarms = Alarms::new(attempts);
+    let Some(_turn) = draining.run_until_cancelled(acquire_turn).await else { return Ok(()) };
+    let mut triggers = Triggers::new(trace_requests);
     let mut is_due = true;
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
-        let (news, attempt) = (mem::take(&mut alarms.news), alarms.attempt.take());
+        let link_events = mem::take(&mut triggers.link_events);
+        let trace_request = triggers.trace_request.take();
         let step = move || {
-            worker.step(&plan, news, is_due);
-            if let Some(attempt) = attempt {
-                worker.attempt(attempt);
+            worker.step(&plan, link_events, is_due);
+            if let Some(trace_request) = trace_request {
+                worker.handle_trace(trace_request);
             }
             worker
         };
         worker = spawn_blocking(step).await?;
-        match draining.run_until_cancelled(alarms.wait(&mut plans)).await {
-            Some(is_time) => is_due = is_time,
+        match draining.run_until_cancelled(triggers.wait(&mut plans)).await {
+            Some(is_tick) => is_due = is_tick,
             None => break,
         }
     }
-    let is_followed = takeover.is_followed();
-    // Who follows begins with the records of flows that are not written yet.
-    spawn_blocking(move || if is_followed { drop(worker) } else { worker.end() }).await
+    let has_successor = takeover.is_superseded();
+    // Flow records that have not been written yet are left to the successor.
+    spawn_blocking(move || if has_successor { drop(worker) } else { worker.shut_down() }).await
 }
 
-/// What wakes the worker.
-struct Alarms {
+/// The event sources that wake the worker.
+struct Triggers {
     ticks: Interval,
-    /// `None`: nobody can be heard.
-    ear: Option<LinkMonitor>,
-    news: LinkEvents,
-    attempts: mpsc::Receiver<Attempt>,
-    /// A packet that somebody wants to have tried.
-    attempt: Option<Attempt>,
+    /// `None` if the subscription to interface changes has failed.
+    link_monitor: Option<LinkMonitor>,
+    link_events: LinkEvents,
+    trace_requests: mpsc::Receiver<TraceJob>,
+    /// A trace request for the next pass.
+    trace_request: Option<TraceJob>,
 }
 
-impl Alarms {
-    fn new(attempts: mpsc::Receiver<Attempt>) -> Self {
-        let mut ticks = interval(TICK);
+impl Triggers {
+    fn new(trace_requests: mpsc::Receiver<TraceJob>) -> Self {
+        let mut ticks = interval(RECONCILE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let ear = LinkMonitor::open().inspect_err(deaf).ok();
-        Self { ticks, ear, news: LinkEvents::default(), attempts, attempt: None }
+        let link_monitor = LinkMonitor::open().inspect_err(log_link_monitor_error).ok();
+        Self { ticks, link_monitor, link_events: LinkEvents::default(), trace_requests, trace_request: None }
     }
 
-    /// Waits until there is something to do. Returns whether it is time to look at everything.
+    /// Waits for the next event. Returns true if a periodic full pass is due.
     async fn wait(&mut self, plans: &mut watch::Receiver<Arc<Plan>>) -> bool {
         tokio::select! {
             changed = plans.changed() => {
                 if changed.is_err() {
-                    // Without any more plans, the process is ending.
+                    // The informer has stopped, so the process is shutting down.
                     pending::<()>().await;
                 }
                 false
             }
-            heard = hear(self.ear.as_mut(), &mut self.news) => {
-                if let Err(error) = heard {
-                    deaf(&error);
-                    self.ear = None;
+            result = receive_link_events(self.link_monitor.as_mut(), &mut self.link_events) => {
+                if let Err(error) = result {
+                    log_link_monitor_error(&error);
+                    self.link_monitor = None;
                 }
                 false
             }
-            Some(attempt) = self.attempts.recv() => {
-                self.attempt = Some(attempt);
+            Some(trace_request) = self.trace_requests.recv() => {
+                self.trace_request = Some(trace_request);
                 false
             }
             _ = self.ticks.tick() => true,
@@ -235,17 +250,20 @@ impl Alarms {
     }
 }
 
-async fn hear(ear: Option<&mut LinkMonitor>, news: &mut LinkEvents) -> io::Result<()> {
-    match ear {
-        Some(ear) => ear.hear(news).await,
+async fn receive_link_events(
+    link_monitor: Option<&mut LinkMonitor>,
+    link_events: &mut LinkEvents,
+) -> io::Result<()> {
+    match link_monitor {
+        Some(link_monitor) => link_monitor.receive(link_events).await,
         None => pending().await,
     }
 }
 
-fn unheard(error: &io::Error) {
+fn log_service_namespace_error(error: &io::Error) {
     tracing::error!(%error, "DHCP and DNS for guests are unavailable, because their network namespace is missing");
 }
 
-fn deaf(error: &io::Error) {
+fn log_link_monitor_error(error: &io::Error) {
     tracing::error!(%error, "cannot subscribe to interface changes; polling twice a minute");
 }

@@ -8,19 +8,20 @@ use prismnet_fabric::REASONS;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::metadata::records::{FailureRecord, MachineRecord};
+use crate::metadata::records::{FailureRecord, NodeStatusRecord};
 
-/// Longest reason that is kept.
+/// Longer failure messages are truncated.
 const MESSAGE_CHARS_MAX: usize = 300;
-/// Most reasons that are told. With the ids of all ports that a machine may have, they fit into a record.
+/// The maximum number of distinct failure messages, chosen so that they fit in one record together with the
+/// IDs of all of a node's ports.
 const MESSAGES_MAX: usize = 200;
-const OTHERS: &str = "it has failed, like many other ports there; the node's log says why";
+const OVERFLOW_MESSAGE: &str = "it has failed, like many other ports there; the node's log says why";
 
-/// Where the machine tells how it is.
+/// Publishes the node's status.
 #[derive(Debug)]
-pub(crate) struct Reports(watch::Sender<MachineRecord>);
+pub(crate) struct StatusReporter(watch::Sender<NodeStatusRecord>);
 
-impl Machine for MachineRecord {
+impl Machine for NodeStatusRecord {
     fn node(&self) -> &str {
         &self.node
     }
@@ -38,35 +39,40 @@ impl Machine for MachineRecord {
     }
 }
 
-impl Reports {
-    /// Of a machine that ChainFire calls `node`, whose process is asked at the URL `api`.
+impl StatusReporter {
+    /// `node` is the node's identity in ChainFire, and `api` is the URL of its API.
     pub(crate) fn new(node: String, api: String) -> Self {
-        Self(watch::Sender::new(MachineRecord { node, api, ..MachineRecord::default() }))
+        Self(watch::Sender::new(NodeStatusRecord { node, api, ..NodeStatusRecord::default() }))
     }
 
-    /// The machine works by this version, and has so many ports, some of which do not work. Only what is new wakes anybody.
-    pub(crate) fn tell(&self, version: Version, ports: usize, failures: &BTreeMap<Uuid, String>) {
-        let (ports, failures) = (u32::try_from(ports).unwrap_or(u32::MAX), gathered(failures));
+    /// Publishes the applied version, the port count and the failed ports. Subscribers are notified only of
+    /// changes.
+    pub(crate) fn set_applied(&self, version: Version, ports: usize, failures: &BTreeMap<Uuid, String>) {
+        let ports = u32::try_from(ports).unwrap_or(u32::MAX);
+        let failures = group_by_message(failures);
         self.0.send_if_modified(|record| {
-            let (node, api, dropped) = (record.node.clone(), record.api.clone(), record.dropped.clone());
+            let node = record.node.clone();
+            let api = record.api.clone();
+            let dropped = record.dropped.clone();
             let usage = record.usage.clone();
             let next =
-                MachineRecord { node, api, version, reported_unix_ms: 0, ports, failures, dropped, usage };
-            let is_new = *record != next;
+                NodeStatusRecord { node, api, version, reported_unix_ms: 0, ports, failures, dropped, usage };
+            let has_changed = *record != next;
             *record = next;
-            is_new
+            has_changed
         });
     }
 
-    /// So many packets were dropped here, by why. Each new number is written down, and read by all who follow the machines.
-    pub(crate) fn count(&self, dropped: [u64; REASONS.len()]) {
+    /// Publishes the dropped packet counts by reason. Every change causes a store write, which all watchers
+    /// of node status receive.
+    pub(crate) fn set_dropped(&self, dropped: [u64; REASONS.len()]) {
         let counts = REASONS.iter().zip(dropped).filter(|(_, count)| *count > 0);
         let dropped: BTreeMap<String, u64> =
             counts.map(|((_, reason), count)| ((*reason).to_owned(), count)).collect();
         self.0.send_if_modified(|record| {
-            let is_new = record.dropped != dropped;
+            let has_changed = record.dropped != dropped;
             record.dropped = dropped;
-            is_new
+            has_changed
         });
     }
 
@@ -75,21 +81,23 @@ impl Reports {
         self.0.send_if_modified(|record| std::mem::replace(&mut record.usage, usage) != record.usage);
     }
 
-    /// What is known now, and whenever it changes.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<MachineRecord> {
+    /// Subscribes to the current status and its changes.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<NodeStatusRecord> {
         self.0.subscribe()
     }
 }
 
-/// Puts together what is said of several.
-fn gathered(failures: &BTreeMap<Uuid, String>) -> Vec<FailureRecord> {
-    let mut found: BTreeMap<String, BTreeSet<Uuid>> = BTreeMap::new();
-    for (id, why) in failures {
-        let why: String = why.chars().take(MESSAGE_CHARS_MAX).collect();
-        let is_told = found.len() < MESSAGES_MAX || found.contains_key(&why);
-        found.entry(if is_told { why } else { OTHERS.to_owned() }).or_default().insert(*id);
+/// Groups failed ports by message.
+fn group_by_message(failures: &BTreeMap<Uuid, String>) -> Vec<FailureRecord> {
+    let mut ports_by_message: BTreeMap<String, BTreeSet<Uuid>> = BTreeMap::new();
+    for (id, message) in failures {
+        let message: String = message.chars().take(MESSAGE_CHARS_MAX).collect();
+        let is_within_limit =
+            ports_by_message.len() < MESSAGES_MAX || ports_by_message.contains_key(&message);
+        let group_message = if is_within_limit { message } else { OVERFLOW_MESSAGE.to_owned() };
+        ports_by_message.entry(group_message).or_default().insert(*id);
     }
-    found.into_iter().map(|(message, ports)| FailureRecord { message, ports }).collect()
+    ports_by_message.into_iter().map(|(message, ports)| FailureRecord { message, ports }).collect()
 }
 
 #[cfg(test)]
@@ -97,45 +105,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machine_tells_of_ports_that_fail_and_only_when_that_changes() {
-        let reports = Reports::new("node-1".to_owned(), String::new());
-        let mut news = reports.subscribe();
+    fn failures_are_grouped_and_published_only_on_change() {
+        let reports = StatusReporter::new("node-1".to_owned(), String::new());
+        let mut updates = reports.subscribe();
         let ids = [1, 2, 3].map(Uuid::from_u128);
-        let why = ["no namespace", "no namespace", "no address"].map(str::to_owned);
-        let failures = ids.into_iter().zip(why).collect();
-        reports.tell(Version(7), 5, &failures);
-        let record = news.borrow_and_update().clone();
+        let messages = ["no namespace", "no namespace", "no address"].map(str::to_owned);
+        let failures = ids.into_iter().zip(messages).collect();
+        reports.set_applied(Version(7), 5, &failures);
+        let record = updates.borrow_and_update().clone();
         assert_eq!((record.node.as_str(), record.version, record.ports), ("node-1", Version(7), 5));
-        let told: Vec<_> =
+        let reported: Vec<_> =
             record.failures.iter().map(|failure| (failure.message.as_str(), failure.ports.len())).collect();
-        assert_eq!(told, [("no address", 1), ("no namespace", 2)]);
-        reports.tell(Version(7), 5, &failures);
-        assert!(!news.has_changed().unwrap());
-        reports.tell(Version(8), 5, &BTreeMap::new());
-        assert!(news.has_changed().unwrap());
+        assert_eq!(reported, [("no address", 1), ("no namespace", 2)]);
+        reports.set_applied(Version(7), 5, &failures);
+        assert!(!updates.has_changed().unwrap());
+        reports.set_applied(Version(8), 5, &BTreeMap::new());
+        assert!(updates.has_changed().unwrap());
     }
 
     #[test]
-    fn packets_that_were_dropped_are_told_by_why() {
-        let reports = Reports::new("node-1".to_owned(), String::new());
-        let mut news = reports.subscribe();
+    fn drops_are_reported_by_reason() {
+        let reports = StatusReporter::new("node-1".to_owned(), String::new());
+        let mut updates = reports.subscribe();
         let mut counts = [0; REASONS.len()];
         counts[REASONS.iter().position(|(_, name)| *name == "refused_in").unwrap()] = 7;
-        reports.count(counts);
-        reports.tell(Version(1), 0, &BTreeMap::new());
-        let told = news.borrow_and_update().dropped.clone();
-        assert_eq!(told, BTreeMap::from([("refused_in".to_owned(), 7)]));
-        reports.count(counts);
-        assert!(!news.has_changed().unwrap());
+        reports.set_dropped(counts);
+        reports.set_applied(Version(1), 0, &BTreeMap::new());
+        let reported = updates.borrow_and_update().dropped.clone();
+        assert_eq!(reported, BTreeMap::from([("refused_in".to_owned(), 7)]));
+        reports.set_dropped(counts);
+        assert!(!updates.has_changed().unwrap());
     }
 
     #[test]
-    fn what_is_said_of_thousands_fits_into_a_record() {
+    fn thousands_of_failures_fit_in_one_record() {
         let failures: BTreeMap<Uuid, String> =
             (0..16_384).map(|id| (Uuid::from_u128(id), format!("{id} {}", "é".repeat(400)))).collect();
-        let failures = gathered(&failures);
+        let failures = group_by_message(&failures);
         assert_eq!(failures.iter().map(|failure| failure.ports.len()).sum::<usize>(), 16_384);
-        let record = MachineRecord { failures, ..MachineRecord::default() };
+        let record = NodeStatusRecord { failures, ..NodeStatusRecord::default() };
         assert!(metadata_store::encode(&record).unwrap().len() < 1 << 20);
     }
 }

@@ -1,4 +1,4 @@
-//! The server process: what is opened, what is started, and in which order.
+//! Server startup: opens the store and the listeners and starts the background tasks.
 
 use std::{path::Path, sync::Arc};
 
@@ -6,10 +6,10 @@ use metadata_store::ConfigIssue;
 use photon_addresses::dns::Publisher;
 use photon_projects::{Projects, keystone::Keystone};
 use photon_records::Machines;
-use photon_registry::{About, Verdicts};
+use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
-    config::{check_address, check_folder},
+    config::{check_address, check_writable_dir},
     feature_level::PROJECT_ISOLATION,
 };
 use prismnet_proto::{
@@ -26,7 +26,7 @@ use prismnet_proto::{
 use crate::{
     api::{
         Api, Peers,
-        neutron::{Neutron, OFFERS},
+        neutron::{CATALOG_ENTRIES, Neutron},
     },
     config::{Config, NeutronConfig, NodeConfig},
     desired_state::DesiredState,
@@ -45,21 +45,21 @@ impl Service for PrismNet {
 
     fn validate(config: &Config) -> Result<(), ConfigError> {
         config.check()?;
-        config.metadata.validate().map_err(of_metadata)
+        config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         if let Some(node) = &config.node {
-            node.examine()?;
-            check_folder("data_dir", &config.data_dir)?;
+            node.check_host()?;
+            check_writable_dir("data_dir", &config.data_dir)?;
         }
         if let Some(neutron) = &config.neutron {
             check_address("neutron.listen", neutron.listen)?;
         }
-        if let Some(folder) = &config.metadata.data_dir {
-            check_folder("metadata.data_dir", folder)?;
+        if let Some(dir) = &config.metadata.data_dir {
+            check_writable_dir("metadata.data_dir", dir)?;
         }
-        config.metadata.examine().map_err(of_metadata)?;
+        config.metadata.examine().map_err(metadata_config_error)?;
         Ok(Vec::new())
     }
 
@@ -69,7 +69,7 @@ impl Service for PrismNet {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let port = match &config.neutron {
-            Some(neutron) => Some(open_port(neutron, &context).await?),
+            Some(neutron) => Some(bind_neutron_port(neutron, &context).await?),
             None => None,
         };
         let store = ServiceStore::default();
@@ -78,25 +78,29 @@ impl Service for PrismNet {
         let editor = Editor::new(store.clone(), AddressCache::follow(&store)).with_gate(isolation.clone());
         let dns = Publisher::new(Self::NAME, config.dns_api.as_deref(), &context)?;
         let node = config.node.as_ref();
-        let witness = node
+        let diagnostics = node
             .map(|node| reconciler::start(node, &config, &editor, verdicts.clone(), &context))
             .transpose()?;
-        let machine = config.node.as_ref().map(NodeConfig::machine).transpose()?;
+        let node_name = config.node.as_ref().map(NodeConfig::node_name).transpose()?;
         let projects = Projects::follow(&config.metadata, &context);
         let guard = photon_records::store_guard::<DesiredState>(config.metadata, NAMESPACE, &config.data_dir)
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
         photon_projects::attach_guarded(guard, backends::open, store.clone(), &context);
-        photon_registry::announce(&config.registry, About::control_api(Self::NAME, &context), &context)?;
+        photon_registry::announce(
+            &config.registry,
+            ServiceInfo::control_api(Self::NAME, &context),
+            &context,
+        )?;
         let is_dead = Arc::new(move |node: &str| verdicts.has(node));
-        let machines = Machines::follow(&store, keys::MACHINES, is_dead);
+        let nodes = Machines::follow(&store, keys::NODES, is_dead);
         let peers = Peers::new(&context);
         let api = Api {
             editor,
-            machines,
+            nodes,
             projects: projects.clone(),
-            machine,
-            witness,
+            local_node: node_name,
+            data_plane: diagnostics,
             peers,
             isolation,
             dns,
@@ -107,8 +111,8 @@ impl Service for PrismNet {
         context.tasks.spawn("budget activation", async move {
             shutdown.run_until_cancelled(Box::pin(activation)).await;
         });
-        let publishing = api.clone();
-        api.dns.spawn(&context, move || publishing.clone().dns_names());
+        let dns_source = api.clone();
+        api.dns.spawn(&context, move || dns_source.clone().dns_names());
         let projects = Arc::new(projects);
         let neutron = port.map(|port| (port, neutron(&api, Arc::clone(&projects), &context)));
         let encryption = crate::encryption::service(store, api.isolation.clone());
@@ -121,22 +125,25 @@ impl Service for PrismNet {
     }
 }
 
-fn of_metadata(issue: ConfigIssue) -> ConfigError {
+fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
     ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
-/// Opens the port of Neutron's API.
-async fn open_port(config: &NeutronConfig, context: &Context) -> Result<OpenPort, StartError> {
-    let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
-    let tls = config.tls.unwrap_or(usual);
+async fn bind_neutron_port(config: &NeutronConfig, context: &Context) -> Result<OpenPort, StartError> {
+    let default_tls = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
+    let tls = config.tls.unwrap_or(default_tls);
     let port = OpenPort::bind("neutron.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
     port.with_tls_at("neutron.tls_listen", config.tls_listen, context).await
 }
 
-/// Neutron's API, with the login that its clients need.
+/// Builds the Neutron API, including the Keystone endpoints that its clients log in with.
 fn neutron(api: &Api, projects: Arc<Projects>, context: &Context) -> GrpcServer {
-    let known = projects.as_ref().clone();
-    let keystone = Keystone::new(context.authenticator.clone().with(Some(projects)), known, &OFFERS);
+    let project_directory = projects.as_ref().clone();
+    let keystone = Keystone::new(
+        context.authenticator.clone().with(Some(projects)),
+        project_directory,
+        &CATALOG_ENTRIES,
+    );
     GrpcServer::new().http(Neutron::new(api, keystone).routes(), &[])
 }
 

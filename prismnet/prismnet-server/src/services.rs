@@ -1,12 +1,15 @@
 //! Guest services: DHCP, router advertisements, DNS and metadata.
 //!
-//! Each of them is decided by a pure function of who asks and what it says (`dhcp4`, `dhcp6`, `adverts`, `names`, `metadata`). Around these are ordinary
-//! sockets in a network namespace of the process's own ([`ServiceNamespace`]), where a peer's address says which port asks. Who that is, is in the [`GuestDirectory`], which
-//! the reconciler writes. Nothing is remembered about guests, so a process that begins anew goes on at once.
+//! Each service is a pure function of the guest and its request (`dhcp4`, `dhcp6`, `adverts`, `names`,
+//! `metadata`). They are served on ordinary sockets in a private network namespace ([`ServiceNamespace`]),
+//! where the peer address identifies the requesting port. The [`GuestDirectory`], which the reconciler
+//! maintains, maps that port to a guest. The services keep no per-guest state, so a restarted process can
+//! respond immediately.
 //!
-//! # What it refuses to do
-//! It gives no guest an address that is not its port's, and tells none a name that it could not reach. By it, guests reach nothing of the machine but
-//! the name servers and the S3 that the configuration names. What PlasmaVMC knows of them, each is told of itself alone.
+//! # Isolation
+//! A guest is offered only its own port's addresses, and can resolve only the names of ports that it can
+//! reach. Through the services, guests reach nothing on the node except the configured name servers and S3
+//! endpoint. Each guest sees only its own PlasmaVMC metadata.
 
 mod adverts;
 mod context;
@@ -41,77 +44,75 @@ use tokio::net::TcpStream;
 pub(crate) use self::{
     context::ServiceContext,
     directory::{Guest, GuestDirectory},
-    hosts::{domain, host},
+    hosts::{domain, host_name},
     instances::Instances,
 };
 use self::{
-    lookups::Lookups,
+    lookups::DnsService,
     metadata::Metadata,
     resolvers::Resolvers,
-    sockets::{Sockets, datagrams_of, streams_of},
+    sockets::{Sockets, into_tokio_listener, into_tokio_socket},
 };
 use crate::{config::NodeConfig, devices::ServiceNamespace, editor::Editor};
 
-/// Where guests ask, as `prismnet_fabric::SERVICES` has it.
-const OWN: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
-const OWN_6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x0ec2, 0, 0, 0, 0, 0, 0x0254);
-/// How long guests rely on what they are told. An address does not change while the port is there, so it could be for ever.
+/// The addresses of the guest services. They must match `prismnet_fabric::SERVICES`.
+const SERVICE_IPV4: Ipv4Addr = Ipv4Addr::new(169, 254, 169, 254);
+const SERVICE_IPV6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0x0ec2, 0, 0, 0, 0, 0, 0x0254);
+/// The lifetime of leases and advertised options. It can be long because a port keeps its address.
 const LEASE_S: u32 = 86_400;
 
-/// What a guest gets.
+/// An encoded response to a guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Reply {
-    /// As metrics have it.
+    /// The metric label.
     kind: &'static str,
     bytes: Vec<u8>,
 }
 
-/// What everybody has that answers guests.
+/// State shared by all guest service tasks.
 #[derive(Clone)]
 struct SharedState {
-    reception: ServiceContext,
-    lookups: Arc<Lookups>,
+    service_context: ServiceContext,
+    dns: Arc<DnsService>,
     metadata: Arc<Metadata>,
     instances: Arc<Instances>,
     s3: Option<SocketAddr>,
 }
 
-/// Starts to answer guests. Where the machine has no IPv6, they are answered by IPv4 alone.
-///
-/// # Errors
-/// When the process cannot have sockets there.
+/// Starts the guest services, over IPv4 only if the node has no IPv6. Fails if sockets cannot be opened in
+/// the namespace.
 pub(crate) fn start(
-    room: &ServiceNamespace,
-    reception: ServiceContext,
+    namespace: &ServiceNamespace,
+    service_context: ServiceContext,
     node: &NodeConfig,
     instances: Instances,
     editor: &Editor,
     context: &Context,
 ) -> Result<(), StartError> {
-    slow_path::start(room, &reception, editor, &context.tasks)?;
-    listen(room, reception, node, instances, &context.tasks)
+    slow_path::start(namespace, &service_context, editor, &context.tasks)?;
+    listen(namespace, service_context, node, instances, &context.tasks)
 }
 
 /// Opens the sockets of DHCP, DNS, metadata and S3.
 pub(crate) fn listen(
-    room: &ServiceNamespace,
-    reception: ServiceContext,
+    namespace: &ServiceNamespace,
+    service_context: ServiceContext,
     node: &NodeConfig,
     instances: Instances,
     tasks: &Tasks,
 ) -> Result<(), StartError> {
-    let lookups = Lookups::new(reception.clone(), Resolvers::new(node.resolvers.clone()), node.zones);
+    let dns = DnsService::new(service_context.clone(), Resolvers::new(node.resolvers.clone()), node.zones);
     let metadata = Arc::new(Metadata::new(rand::random()));
-    let runner = SharedState {
-        reception,
-        lookups: Arc::new(lookups),
+    let state = SharedState {
+        service_context,
+        dns: Arc::new(dns),
         metadata,
         instances: Arc::new(instances),
         s3: node.s3,
     };
     for ip in [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)] {
-        match room.visit(|| Ok(Sockets::open(ip)))? {
-            Ok(sockets) => runner.serve(sockets, tasks)?,
+        match namespace.run_inside(|| Ok(Sockets::open(ip)))? {
+            Ok(sockets) => state.serve(sockets, tasks)?,
             Err(error) => tracing::warn!(%error, %ip, "guest services are unavailable at some addresses"),
         }
     }
@@ -119,55 +120,63 @@ pub(crate) fn listen(
 }
 
 impl SharedState {
-    /// Answers what comes to the sockets of one family, until the process ends.
+    /// Spawns the tasks that serve one address family's sockets until shutdown.
     fn serve(&self, sockets: Sockets, tasks: &Tasks) -> io::Result<()> {
-        let reception = &self.reception;
-        let dhcp = if sockets.solicitations.is_some() { dhcp6::answer } else { dhcp4::answer };
-        let served = datagrams::serve(datagrams_of(sockets.dhcp)?, reception.clone(), dhcp);
-        spawn(tasks, "DHCP", served);
-        let served = Arc::clone(&self.lookups).serve(datagrams_of(sockets.names)?);
-        spawn(tasks, "names", served);
-        let runner = self.clone();
-        let talk = move |stream, interface, guest| runner.clone().look_up(stream, interface, guest);
-        let talks = streams::accept(streams_of(sockets.long_names)?, reception.clone(), streams::DNS, talk);
-        spawn(tasks, "long names", talks);
-        let runner = self.clone();
-        let talk = move |stream, _interface, guest| {
-            let SharedState { reception, metadata, instances, .. } = runner.clone();
-            streams::tell(stream, guest, metadata, instances, reception)
+        let service_context = &self.service_context;
+        let dhcp = if sockets.solicitations.is_some() { dhcp6::respond } else { dhcp4::respond };
+        let server = datagrams::serve(into_tokio_socket(sockets.dhcp)?, service_context.clone(), dhcp);
+        spawn(tasks, "DHCP", server);
+        let server = Arc::clone(&self.dns).serve_udp(into_tokio_socket(sockets.dns_udp)?);
+        spawn(tasks, "names", server);
+        let state = self.clone();
+        let handler =
+            move |stream, interface, guest| state.clone().serve_dns_connection(stream, interface, guest);
+        let accept_loop = streams::accept(
+            into_tokio_listener(sockets.dns_tcp)?,
+            service_context.clone(),
+            streams::DNS,
+            handler,
+        );
+        spawn(tasks, "long names", accept_loop);
+        let state = self.clone();
+        let handler = move |stream, _interface, guest| {
+            let SharedState { service_context, metadata, instances, .. } = state.clone();
+            streams::serve_metadata(stream, guest, metadata, instances, service_context)
         };
-        let talks =
-            streams::accept(streams_of(sockets.metadata)?, reception.clone(), streams::METADATA, talk);
-        spawn(tasks, "metadata", talks);
+        let accept_loop = streams::accept(
+            into_tokio_listener(sockets.metadata)?,
+            service_context.clone(),
+            streams::METADATA,
+            handler,
+        );
+        spawn(tasks, "metadata", accept_loop);
         if let Some(s3) = self.s3 {
             let relay = move |stream, _interface, _guest| s3::relay(stream, s3);
-            spawn(
-                tasks,
-                "S3",
-                streams::accept(streams_of(sockets.s3)?, reception.clone(), s3::LIMITS, relay),
-            );
+            let s3_server =
+                streams::accept(into_tokio_listener(sockets.s3)?, service_context.clone(), s3::LIMITS, relay);
+            spawn(tasks, "S3", s3_server);
         }
         if let Some(solicitations) = sockets.solicitations {
-            let socket = datagrams_of(solicitations)?;
-            let served = datagrams::serve(Arc::clone(&socket), reception.clone(), adverts::answer);
-            spawn(tasks, "router solicitations", served);
-            spawn(tasks, "router advertisements", datagrams::advertise(socket, reception.clone()));
+            let socket = into_tokio_socket(solicitations)?;
+            let server = datagrams::serve(Arc::clone(&socket), service_context.clone(), adverts::respond);
+            spawn(tasks, "router solicitations", server);
+            spawn(tasks, "router advertisements", datagrams::advertise(socket, service_context.clone()));
         }
         Ok(())
     }
 
-    async fn look_up(self, stream: TcpStream, interface: u32, guest: Arc<Guest>) {
-        if let Err(error) = self.lookups.talk(stream, interface, &guest).await {
+    async fn serve_dns_connection(self, stream: TcpStream, interface: u32, guest: Arc<Guest>) {
+        if let Err(error) = self.dns.serve_tcp(stream, interface, &guest).await {
             tracing::debug!(%error, "a guest's connection has ended early");
         }
     }
 }
 
-/// Does something until the process ends.
+/// Spawns a task that runs until shutdown.
 fn spawn(tasks: &Tasks, name: &'static str, work: impl Future<Output = Infallible> + Send + 'static) {
-    let stopping = tasks.shutdown();
+    let shutdown = tasks.shutdown();
     tasks.spawn(name, async move {
-        stopping.run_until_cancelled(work).await;
+        shutdown.run_until_cancelled(work).await;
     });
 }
 

@@ -9,116 +9,121 @@ use crate::{
     editor::Stored,
     metadata::{
         owners,
-        records::{MachineRecord, NetworkRecord, PortRecord},
+        records::{NetworkRecord, NodeStatusRecord, PortRecord},
     },
 };
 
-const ABSENT: &str = "it is plugged in on this node, which is down";
-const OLDER: &str = "this node has not applied the latest change yet";
+const NODE_DOWN: &str = "it is plugged in on this node, which is down";
+const NODE_LAGGING: &str = "this node has not applied the latest change yet";
 
-/// What all machines are, by their names.
-pub(crate) type MachineRecords = BTreeMap<String, MachineRecord>;
+/// The status reports of all nodes, by node name.
+pub(crate) type NodeStatuses = BTreeMap<String, NodeStatusRecord>;
 
-/// What decides whether a port works, beside the machines.
+/// The stored properties that determine a port's status, together with the nodes' reports.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Subject<'a> {
+pub(crate) struct PortStatusInput<'a> {
     pub(crate) port: Uuid,
-    /// Of the last change of the port or its network.
+    /// The version of the latest change to the port or its network.
     pub(crate) version: Version,
     pub(crate) is_enabled: bool,
     pub(crate) is_network_enabled: bool,
-    /// Where it is plugged in.
-    pub(crate) machine: Option<&'a str>,
-    /// It belongs to a router, a floating IP or a load balancer.
-    pub(crate) is_everywhere: bool,
+    /// The node that the port is attached on.
+    pub(crate) node: Option<&'a str>,
+    /// The port belongs to a router, a floating IP or a load balancer, and so exists on every node.
+    pub(crate) is_distributed: bool,
 }
 
-/// How a port does, the worst first.
+/// A port's health, ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PortHealth {
-    /// It does not work somewhere, or is not to work.
+    /// The port has failed on some node, or is disabled or detached.
     Down,
-    /// Some machines do not work by the last change yet.
-    Behind,
-    /// It works wherever it has to.
-    Well,
+    /// Some nodes have not applied the latest change yet.
+    Pending,
+    /// The port works on every node that needs it.
+    Healthy,
 }
 
-/// What some machines say of the same port.
+/// A port status message, and the nodes that it applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
-    pub(crate) is_well: bool,
+    pub(crate) is_healthy: bool,
     pub(crate) message: String,
-    pub(crate) machines: Vec<String>,
+    pub(crate) nodes: Vec<String>,
 }
 
-/// How a port does at a machine, and why.
+/// A port's health on one node, with an explanation.
 type Reason<'a> = (PortHealth, &'a str);
 
-impl<'a> Subject<'a> {
+impl<'a> PortStatusInput<'a> {
     pub(crate) fn new(port: &'a Stored<PortRecord>, network: &Stored<NetworkRecord>) -> Self {
         Self {
             port: port.id,
             version: port.version.max(network.version),
             is_enabled: port.record.is_enabled,
             is_network_enabled: network.record.is_enabled,
-            machine: port.record.binding.as_ref().map(|binding| binding.machine.as_str()),
-            is_everywhere: port.record.alias.is_some()
+            node: port.record.binding.as_ref().map(|binding| binding.machine.as_str()),
+            is_distributed: port.record.alias.is_some()
                 || owners::ALL.contains(&port.record.device_owner.as_str()),
         }
     }
 
-    /// How it does altogether.
-    pub(crate) fn standing(self, machines: &MachineRecords) -> PortHealth {
-        // Where there are no machines, nothing is wrong with what is on all of them.
-        let without_machines = if self.unwanted().is_some() { PortHealth::Down } else { PortHealth::Well };
-        self.reasons(machines).map(|(_, (standing, _))| standing).min().unwrap_or(without_machines)
+    /// Returns the port's overall health, which is the worst on any node.
+    pub(crate) fn health(self, nodes: &NodeStatuses) -> PortHealth {
+        // A distributed port counts as healthy if there are no nodes.
+        let health_without_nodes =
+            if self.inactive_reason().is_some() { PortHealth::Down } else { PortHealth::Healthy };
+        self.reasons(nodes).map(|(_, (health, _))| health).min().unwrap_or(health_without_nodes)
     }
 
-    /// What the machines make of it. Those that say the same are in one finding, and first come those where it does not work.
-    pub(crate) fn findings(self, machines: &MachineRecords) -> Vec<Finding> {
-        let mut found: BTreeMap<Reason<'_>, Vec<String>> = BTreeMap::new();
-        for (name, reason) in self.reasons(machines) {
-            found.entry(reason).or_default().push(name.to_owned());
+    /// Returns the port's status on each node, grouped by message, with failures first.
+    pub(crate) fn findings(self, nodes: &NodeStatuses) -> Vec<Finding> {
+        let mut nodes_by_reason: BTreeMap<Reason<'_>, Vec<String>> = BTreeMap::new();
+        for (name, reason) in self.reasons(nodes) {
+            nodes_by_reason.entry(reason).or_default().push(name.to_owned());
         }
-        let findings = found.into_iter().map(|((standing, message), machines)| Finding {
-            is_well: standing == PortHealth::Well,
+        let findings = nodes_by_reason.into_iter().map(|((health, message), nodes)| Finding {
+            is_healthy: health == PortHealth::Healthy,
             message: message.to_owned(),
-            machines,
+            nodes,
         });
         findings.collect()
     }
 
-    /// What each machine that counts makes of it, by its name.
-    fn reasons(self, machines: &'a MachineRecords) -> impl Iterator<Item = (&'a str, Reason<'a>)> {
-        let unwanted: Option<Reason<'a>> = self.unwanted().map(|why| (PortHealth::Down, why));
-        let there = machines
-            .iter()
-            .map(move |(name, machine)| (name.as_str(), unwanted.unwrap_or_else(|| self.at(name, machine))));
-        // It may be plugged in at a machine that is dead, or was never there.
-        let absent = self.machine.filter(|name| !machines.contains_key(*name));
-        there.chain(absent.map(|name| (name, unwanted.unwrap_or((PortHealth::Down, ABSENT)))))
+    /// Returns the port's health on each relevant node, with the node's name.
+    fn reasons(self, nodes: &'a NodeStatuses) -> impl Iterator<Item = (&'a str, Reason<'a>)> {
+        let inactive: Option<Reason<'a>> = self.inactive_reason().map(|message| (PortHealth::Down, message));
+        let reporting = nodes.iter().map(move |(name, node)| {
+            (name.as_str(), inactive.unwrap_or_else(|| self.health_on_node(name, node)))
+        });
+        // The port may be attached to a node that is down or has never existed.
+        let absent = self.node.filter(|name| !nodes.contains_key(*name));
+        reporting.chain(absent.map(|name| (name, inactive.unwrap_or((PortHealth::Down, NODE_DOWN)))))
     }
 
-    /// What a machine makes of it if it is wanted.
-    fn at(self, name: &str, machine: &'a MachineRecord) -> Reason<'a> {
-        let failure = machine.failures.iter().find(|failure| failure.ports.contains(&self.port));
-        match (failure, self.machine) {
-            _ if machine.version < self.version => (PortHealth::Behind, OLDER),
+    /// Returns the health of an active port on one node.
+    fn health_on_node(self, name: &str, node: &'a NodeStatusRecord) -> Reason<'a> {
+        let failure = node.failures.iter().find(|failure| failure.ports.contains(&self.port));
+        match (failure, self.node) {
+            _ if node.version < self.version => (PortHealth::Pending, NODE_LAGGING),
             (Some(failure), _) => (PortHealth::Down, failure.message.as_str()),
-            (None, None) => (PortHealth::Well, "routers, floating IPs and load balancers are on all nodes"),
-            (None, Some(place)) if place == name => (PortHealth::Well, "it is plugged in there"),
-            (None, Some(_)) => (PortHealth::Well, "the node sends it packets"),
+            (None, None) => {
+                (PortHealth::Healthy, "routers, floating IPs and load balancers are on all nodes")
+            }
+            (None, Some(attached_node)) if attached_node == name => {
+                (PortHealth::Healthy, "it is plugged in there")
+            }
+            (None, Some(_)) => (PortHealth::Healthy, "the node sends it packets"),
         }
     }
 
-    /// Why nobody gets packets of it, whatever the machines do.
-    fn unwanted(self) -> Option<&'static str> {
+    /// Returns the reason why the port's configuration keeps it down on every node, if any.
+    fn inactive_reason(self) -> Option<&'static str> {
         if !self.is_network_enabled {
             Some("its network is disabled")
         } else if !self.is_enabled {
             Some("it is disabled")
-        } else if self.machine.is_none() && !self.is_everywhere {
+        } else if self.node.is_none() && !self.is_distributed {
             Some("it is not plugged in")
         } else {
             None
@@ -133,7 +138,7 @@ mod tests {
     use prismnet_fabric::Mac;
 
     use super::*;
-    use crate::metadata::records::{BindingRecord, FailureRecord, Notes, PlugRecord, Stamp};
+    use crate::metadata::records::{Annotations, BindingRecord, FailureRecord, PlugRecord, Stamp};
 
     fn stored<E>(record: E, version: u64) -> Stored<E> {
         Stored { project: "shop".to_owned(), id: Uuid::now_v7(), version: Version(version), record }
@@ -156,13 +161,13 @@ mod tests {
             dns_domain: String::new(),
             is_unrecorded: false,
             stamp: Stamp::default(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
         stored(record, 1)
     }
 
-    /// A port that is plugged in at a machine.
-    fn port(machine: &str) -> Stored<PortRecord> {
+    /// Returns a port attached on `node`.
+    fn port(node: &str) -> Stored<PortRecord> {
         let plug = PlugRecord::Tap { device: None, user: 0 };
         let record = PortRecord {
             bandwidth_mbps: None,
@@ -179,78 +184,82 @@ mod tests {
             pairs: Vec::new(),
             device_id: String::new(),
             device_owner: String::new(),
-            binding: Some(BindingRecord { machine: machine.to_owned(), plug }),
+            binding: Some(BindingRecord { machine: node.to_owned(), plug }),
             dns_name: String::new(),
             stamp: Stamp::default(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
         stored(record, 4)
     }
 
-    fn machines<const N: usize>(versions: [(&str, u64); N]) -> MachineRecords {
-        let machine = |version| MachineRecord { version: Version(version), ..MachineRecord::default() };
-        versions.map(|(name, version)| (name.to_owned(), machine(version))).into()
+    fn node_statuses<const N: usize>(versions: [(&str, u64); N]) -> NodeStatuses {
+        let node = |version| NodeStatusRecord { version: Version(version), ..NodeStatusRecord::default() };
+        versions.map(|(name, version)| (name.to_owned(), node(version))).into()
     }
 
-    /// What is said, and by whom.
-    fn said(findings: &[Finding]) -> Vec<(bool, &str, String)> {
-        let said =
-            findings.iter().map(|found| (found.is_well, found.message.as_str(), found.machines.join(" ")));
-        said.collect()
+    /// Reduces findings to their health, message and node names.
+    fn summarize(findings: &[Finding]) -> Vec<(bool, &str, String)> {
+        let summary = findings
+            .iter()
+            .map(|finding| (finding.is_healthy, finding.message.as_str(), finding.nodes.join(" ")));
+        summary.collect()
     }
 
     #[test]
-    fn machines_that_say_the_same_are_in_one_finding() {
-        let (network, port) = (network(), port("b"));
-        let mut machines = machines([("a", 4), ("b", 9), ("c", 3), ("d", 4)]);
-        let subject = Subject::new(&port, &network);
-        let findings = subject.findings(&machines);
+    fn nodes_with_same_status_share_a_finding() {
+        let network = network();
+        let port = port("b");
+        let mut nodes = node_statuses([("a", 4), ("b", 9), ("c", 3), ("d", 4)]);
+        let subject = PortStatusInput::new(&port, &network);
+        let findings = subject.findings(&nodes);
         let expected = [
-            (false, OLDER, "c".to_owned()),
+            (false, NODE_LAGGING, "c".to_owned()),
             (true, "it is plugged in there", "b".to_owned()),
             (true, "the node sends it packets", "a d".to_owned()),
         ];
-        assert_eq!(said(&findings), expected);
-        assert_eq!(subject.standing(&machines), PortHealth::Behind);
+        assert_eq!(summarize(&findings), expected);
+        assert_eq!(subject.health(&nodes), PortHealth::Pending);
 
-        machines.remove("c");
-        assert_eq!(subject.standing(&machines), PortHealth::Well);
+        nodes.remove("c");
+        assert_eq!(subject.health(&nodes), PortHealth::Healthy);
         let failure =
             FailureRecord { message: "there is no such namespace".to_owned(), ports: [port.id].into() };
-        machines.get_mut("b").unwrap().failures.push(failure);
-        let findings = subject.findings(&machines);
-        assert_eq!(said(&findings)[0], (false, "there is no such namespace", "b".to_owned()));
-        machines.remove("b");
-        let findings = subject.findings(&machines);
-        assert_eq!(said(&findings)[0], (false, ABSENT, "b".to_owned()));
-        assert_eq!(subject.standing(&machines), PortHealth::Down);
+        nodes.get_mut("b").unwrap().failures.push(failure);
+        let findings = subject.findings(&nodes);
+        assert_eq!(summarize(&findings)[0], (false, "there is no such namespace", "b".to_owned()));
+        nodes.remove("b");
+        let findings = subject.findings(&nodes);
+        assert_eq!(summarize(&findings)[0], (false, NODE_DOWN, "b".to_owned()));
+        assert_eq!(subject.health(&nodes), PortHealth::Down);
     }
 
     #[test]
-    fn what_the_records_do_not_want_is_said_first() {
-        let machines = machines([("a", 0)]);
-        let why = |change: fn(&mut NetworkRecord, &mut PortRecord)| {
-            let (mut network, mut port) = (network(), port("a"));
+    fn disabled_or_detached_takes_precedence_over_node_status() {
+        let nodes = node_statuses([("a", 0)]);
+        let message = |change: fn(&mut NetworkRecord, &mut PortRecord)| {
+            let mut network = network();
+            let mut port = port("a");
             change(&mut network.record, &mut port.record);
-            Subject::new(&port, &network).findings(&machines).remove(0).message
+            PortStatusInput::new(&port, &network).findings(&nodes).remove(0).message
         };
-        assert_eq!(why(|_, _| {}), OLDER);
-        assert_eq!(why(|_, port| port.binding = None), "it is not plugged in");
-        assert_eq!(why(|_, port| port.is_enabled = false), "it is disabled");
-        assert_eq!(why(|network, _| network.is_enabled = false), "its network is disabled");
+        assert_eq!(message(|_, _| {}), NODE_LAGGING);
+        assert_eq!(message(|_, port| port.binding = None), "it is not plugged in");
+        assert_eq!(message(|_, port| port.is_enabled = false), "it is disabled");
+        assert_eq!(message(|network, _| network.is_enabled = false), "its network is disabled");
     }
 
     #[test]
-    fn what_routers_have_is_on_all_machines() {
-        let (network, mut port) = (network(), port("a"));
+    fn router_port_needs_no_binding() {
+        let network = network();
+        let mut port = port("a");
         port.record.binding = None;
-        let standing = |port: &Stored<PortRecord>, machines: &MachineRecords| {
-            Subject::new(port, &network).standing(machines)
+        let health = |port: &Stored<PortRecord>, nodes: &NodeStatuses| {
+            PortStatusInput::new(port, &network).health(nodes)
         };
-        let none = MachineRecords::new();
-        assert_eq!(standing(&port, &none), PortHealth::Down);
+        let no_nodes = NodeStatuses::new();
+        assert_eq!(health(&port, &no_nodes), PortHealth::Down);
         owners::INTERFACE.clone_into(&mut port.record.device_owner);
-        assert_eq!(standing(&port, &none), PortHealth::Well);
-        assert_eq!(standing(&port, &machines([("a", 4), ("b", 3)])), PortHealth::Behind);
+        assert_eq!(health(&port, &no_nodes), PortHealth::Healthy);
+        assert_eq!(health(&port, &node_statuses([("a", 4), ("b", 3)])), PortHealth::Pending);
     }
 }

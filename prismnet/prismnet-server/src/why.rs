@@ -1,8 +1,9 @@
 //! Reachability analysis between two endpoints. Pure.
 //!
-//! A packet is put to the same [`Fabric`](prismnet_fabric::Fabric) that machines handle packets by, made of the same records by the same code. So
-//! the answer is that of the machines, and nothing is sent. Of whom the caller may not know, [`TenantView`] does not know either. What the program itself says
-//! of a packet, `tried` puts into words.
+//! A simulated packet runs through a [`Fabric`](prismnet_fabric::Fabric) that is built from the same records
+//! and by the same code as the nodes' own. The result therefore matches the data plane, although nothing is
+//! sent. [`TenantView`] contains only the resources that the caller may see. `trace` describes the verdicts
+//! of the real eBPF program.
 
 mod access;
 mod blockers;
@@ -20,11 +21,11 @@ use uuid::Uuid;
 
 use self::{
     blockers::Blocker,
-    probe::{Probe, add_stranger},
+    probe::{Probe, add_placeholder},
 };
 pub(crate) use self::{
     probe::Traffic,
-    trace::{Next, Stage},
+    trace::{NodeTrace, TunnelHop},
     view::TenantView,
 };
 use crate::{
@@ -33,51 +34,51 @@ use crate::{
     spec::Invalid,
 };
 
-/// Who is asked about.
+/// The source or destination of a reachability query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum End {
-    /// A port that the caller may know, by its id.
+pub(crate) enum QueryEndpoint {
+    /// A port that is visible to the caller.
     Port(Uuid),
-    /// Whoever has the address.
+    /// The port or external host with this address.
     Address(IpAddr),
     /// The nodes, with their load balancers.
     Host,
 }
 
-/// Whether one end reaches the other one with something.
+/// A query whether `from` can reach `to` with the given traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Question {
-    pub(crate) from: End,
-    pub(crate) to: End,
+pub(crate) struct ReachabilityQuery {
+    pub(crate) from: QueryEndpoint,
+    pub(crate) to: QueryEndpoint,
     pub(crate) traffic: Traffic,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Reached,
-    /// Answers do not come back.
+    /// Requests arrive, but replies do not return.
     OneWay,
     Stopped,
-    /// It goes on where the caller may not look.
+    /// The packet leaves the part of the network that the caller may see.
     Beyond,
 }
 
-/// The answer to a question.
+/// The result of a reachability query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Diagnosis {
     pub(crate) outcome: Outcome,
-    /// In a sentence.
+    /// A one-sentence summary.
     pub(crate) message: String,
-    /// The words of a command that would change it, behind `photon net`; none: there is no such command.
+    /// The arguments of a `photon net` command that would fix the problem. Empty if no command applies.
     pub(crate) remedy: Vec<String>,
     pub(crate) steps: Vec<Step>,
-    /// The sender's address and the receiver's, as the packet has them.
+    /// The packet's source and destination addresses.
     pub(crate) addresses: Option<(IpAddr, IpAddr)>,
-    /// Why it is dropped, as metrics have it; empty: it is not, or none can be sent.
+    /// The drop reason, as a metric label. Empty if the packet is not dropped or cannot be sent at all.
     pub(crate) reason: &'static str,
 }
 
-/// What has decided it.
+/// One decision on the packet's path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) passes: bool,
@@ -85,163 +86,193 @@ pub(crate) struct Step {
     pub(crate) rule: Option<Uuid>,
 }
 
-/// The ends of a question, as people are told of them.
-struct Ends {
+/// A query's traffic and the display names of its endpoints.
+struct QueryLabels {
     from: String,
     to: String,
     traffic: Traffic,
 }
 
 impl TenantView {
-    /// Answers a question.
-    ///
-    /// # Errors
-    /// When an address is that of several ports, or the question makes no sense.
-    pub(crate) fn why(&self, question: &Question) -> Result<Diagnosis, EditError> {
-        let Question { from, to, traffic } = *question;
-        let beside = match to {
-            End::Port(id) => self.wanted.network_of(id),
-            End::Address(_) | End::Host => None,
+    /// Evaluates a query. Fails if an address belongs to several ports or the query is invalid.
+    pub(crate) fn diagnose(&self, query: &ReachabilityQuery) -> Result<Diagnosis, EditError> {
+        let ReachabilityQuery { from, to, traffic } = *query;
+        let preferred_network = match to {
+            QueryEndpoint::Port(id) => self.desired.network_of(id),
+            QueryEndpoint::Address(_) | QueryEndpoint::Host => None,
         };
         match from {
-            End::Host => self.sent_by_host(to, traffic),
-            End::Port(id) => self.sent_by_port((id, None), to, traffic),
-            End::Address(address) => match self.holder(address, beside)? {
-                Some((id, own)) => self.sent_by_port((id, Some(own)), to, traffic),
-                None => self.sent_from_outside(address, to, traffic),
+            QueryEndpoint::Host => self.diagnose_from_host(to, traffic),
+            QueryEndpoint::Port(id) => self.diagnose_from_port((id, None), to, traffic),
+            QueryEndpoint::Address(address) => match self.find_port_by_address(address, preferred_network)? {
+                Some((id, fixed)) => self.diagnose_from_port((id, Some(fixed)), to, traffic),
+                None => self.diagnose_from_external(address, to, traffic),
             },
         }
     }
 
-    /// The port of the project that has an address, and its own one. If several have it, one in the network `beside` is meant.
-    fn holder(&self, address: IpAddr, beside: Option<Uuid>) -> Result<Option<(Uuid, IpAddr)>, EditError> {
-        let holders = self.holders(address);
-        let is_beside = |id: Uuid| beside.is_some() && self.wanted.network_of(id) == beside;
-        match (&holders[..], holders.iter().find(|(id, _)| is_beside(*id))) {
+    /// Finds the project's port that has `address`, and returns it with the corresponding fixed address. If
+    /// several ports match, the one in `preferred_network` is chosen.
+    fn find_port_by_address(
+        &self,
+        address: IpAddr,
+        preferred_network: Option<Uuid>,
+    ) -> Result<Option<(Uuid, IpAddr)>, EditError> {
+        let holders = self.ports_with_address(address);
+        let is_preferred =
+            |id: Uuid| preferred_network.is_some() && self.desired.network_of(id) == preferred_network;
+        match (&holders[..], holders.iter().find(|(id, _)| is_preferred(*id))) {
             ([], _) => Ok(None),
             ([only], _) => Ok(Some(*only)),
-            (_, Some(beside)) => Ok(Some(*beside)),
+            (_, Some(preferred)) => Ok(Some(*preferred)),
             _ => Err(EditError::Ambiguous { name: address.to_string() }),
         }
     }
 
-    /// From a port, and from one of its addresses if that is given.
-    fn sent_by_port(
+    /// Diagnoses traffic from a port, optionally from a specific source address.
+    fn diagnose_from_port(
         &self,
-        (sender, own): (Uuid, Option<IpAddr>),
-        to: End,
+        (sender, source_address): (Uuid, Option<IpAddr>),
+        to: QueryEndpoint,
         traffic: Traffic,
     ) -> Result<Diagnosis, EditError> {
-        let port = self.found(sender)?;
-        let (named, called, targets) = match to {
-            End::Port(id) => (Some(id), self.port_name(id), self.targets(id)?),
-            End::Address(address) => (None, address.to_string(), vec![address]),
-            End::Host => (None, "host".to_owned(), self.node_of(sender).into_iter().collect()),
+        let port = self.require_port(sender)?;
+        let (target_port, target_name, targets) = match to {
+            QueryEndpoint::Port(id) => (Some(id), self.port_name(id), self.target_addresses(id)?),
+            QueryEndpoint::Address(address) => (None, address.to_string(), vec![address]),
+            QueryEndpoint::Host => (None, "host".to_owned(), self.node_address(sender).into_iter().collect()),
         };
-        if named == Some(sender) || port.addresses.iter().any(|own| to == End::Address(own.address)) {
-            return Err(Invalid::new("to", called, "an endpoint other than from").into());
+        if target_port == Some(sender)
+            || port.addresses.iter().any(|fixed| to == QueryEndpoint::Address(fixed.address))
+        {
+            return Err(Invalid::new("to", target_name, "an endpoint other than from").into());
         }
-        let ends = Ends { from: self.port_name(sender), to: called, traffic };
-        if let Some(obstacle) = self.standing(sender).or_else(|| self.standing(named?)) {
-            return Ok(ends.stopped(obstacle));
+        let labels = QueryLabels { from: self.port_name(sender), to: target_name, traffic };
+        if let Some(blocker) =
+            self.port_state_blocker(sender).or_else(|| self.port_state_blocker(target_port?))
+        {
+            return Ok(labels.stopped(blocker));
         }
-        let trips = targets.into_iter().filter_map(|to| {
-            let mut addresses = port.addresses.iter().map(|own| own.address);
-            let is_like = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
-            let from = own.map_or_else(|| addresses.find(is_like), |own| Some(own).filter(is_like))?;
-            Probe::new(&self.with_strangers(to), sender, (from, to), traffic)
+        let probes = targets.into_iter().filter_map(|to| {
+            let mut addresses = port.addresses.iter().map(|fixed| fixed.address);
+            let is_same_family = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
+            let from = source_address.map_or_else(
+                || addresses.find(is_same_family),
+                |source_address| Some(source_address).filter(is_same_family),
+            )?;
+            Probe::new(&self.fabric_with_placeholders(to), sender, (from, to), traffic)
         });
-        let trips: Vec<Probe> = trips.collect();
-        let connected = trips.iter().find(|trip| named.is_some() && trip.receiver() == named);
-        match connected.or_else(|| trips.first()) {
-            Some(trip) => Ok(self.told(trip, self.fate(trip, named), &ends)),
+        let probes: Vec<Probe> = probes.collect();
+        let connected = probes.iter().find(|probe| target_port.is_some() && probe.receiver() == target_port);
+        match connected.or_else(|| probes.first()) {
+            Some(probe) => Ok(self.build_diagnosis(probe, self.evaluate(probe, target_port), &labels)),
             None => {
-                let why = "one has only IPv4 addresses, and the other only IPv6";
-                Ok(ends.stopped(Blocker::new(why, &[])))
+                let reason = "one has only IPv4 addresses, and the other only IPv6";
+                Ok(labels.stopped(Blocker::new(reason, &[])))
             }
         }
     }
 
-    /// From an address outside.
-    fn sent_from_outside(&self, address: IpAddr, to: End, traffic: Traffic) -> Result<Diagnosis, EditError> {
-        let (id, typed) = self.receiver(to)?;
+    /// Diagnoses traffic from an external address.
+    fn diagnose_from_external(
+        &self,
+        address: IpAddr,
+        to: QueryEndpoint,
+        traffic: Traffic,
+    ) -> Result<Diagnosis, EditError> {
+        let (id, requested_address) = self.resolve_destination(to)?;
         let name = self.port_name(id);
-        let called = typed.map_or_else(|| name.clone(), |typed| typed.to_string());
-        let ends = Ends { from: address.to_string(), to: called, traffic };
-        if let Some(obstacle) = self.standing(id) {
-            return Ok(ends.stopped(obstacle));
+        let target_name =
+            requested_address.map_or_else(|| name.clone(), |requested_address| requested_address.to_string());
+        let labels = QueryLabels { from: address.to_string(), to: target_name, traffic };
+        if let Some(blocker) = self.port_state_blocker(id) {
+            return Ok(labels.stopped(blocker));
         }
-        let mut ways = self.ways_in(id)?;
-        ways.retain(|(_, way)| way.is_ipv4() == address.is_ipv4() && typed.is_none_or(|typed| typed == *way));
-        let Some((vni, way)) = ways.first().copied() else {
-            let why = match typed {
-                Some(typed) => format!("port {name} is not reachable from outside at the address {typed}"),
+        let mut entry_points = self.external_entry_points(id)?;
+        entry_points.retain(|(_, entry_address)| {
+            entry_address.is_ipv4() == address.is_ipv4()
+                && requested_address.is_none_or(|requested_address| requested_address == *entry_address)
+        });
+        let Some((vni, entry_address)) = entry_points.first().copied() else {
+            let reason = match requested_address {
+                Some(requested_address) => {
+                    format!("port {name} is not reachable from outside at the address {requested_address}")
+                }
                 None => format!("port {name} has no floating IP"),
             };
-            return Ok(ends.stopped(Blocker::new(why, &["floating-ip", "create", "--port", &name])));
+            return Ok(labels.stopped(Blocker::new(reason, &["floating-ip", "create", "--port", &name])));
         };
-        if let Some(obstacle) = self.network(vni).and_then(|(network, _)| self.dead_end(network)) {
-            return Ok(ends.stopped(obstacle));
+        if let Some(blocker) = self.network(vni).and_then(|(network, _)| self.missing_uplink_blocker(network))
+        {
+            return Ok(labels.stopped(blocker));
         }
         let mut fabric = self.fabric.clone();
         let network = fabric.networks.get_mut(&vni);
-        let stranger = network.map(|network| add_stranger(network, vni, BTreeSet::from([address])));
-        let trip = stranger.and_then(|stranger| Probe::new(&fabric, stranger, (address, way), traffic));
-        let trip = trip.ok_or_else(|| missing(id))?;
-        Ok(self.told(&trip, self.fate(&trip, Some(id)), &ends))
+        let placeholder = network.map(|network| add_placeholder(network, vni, BTreeSet::from([address])));
+        let probe = placeholder
+            .and_then(|placeholder| Probe::new(&fabric, placeholder, (address, entry_address), traffic));
+        let probe = probe.ok_or_else(|| port_not_found(id))?;
+        Ok(self.build_diagnosis(&probe, self.evaluate(&probe, Some(id)), &labels))
     }
 
-    /// The port that somebody outside the networks is asked to reach, and the address that it was named by.
-    fn receiver(&self, to: End) -> Result<(Uuid, Option<IpAddr>), EditError> {
+    /// Resolves the destination of a query from an external source. Returns the port, and the address if the
+    /// query gave one.
+    fn resolve_destination(&self, to: QueryEndpoint) -> Result<(Uuid, Option<IpAddr>), EditError> {
         let accepted = "a port of the project, because the address in from belongs to none of its ports";
         match to {
-            End::Port(id) => Ok((id, None)),
-            End::Address(to) => {
-                Ok((self.holder(to, None)?.ok_or_else(|| Invalid::new("to", to, accepted))?.0, Some(to)))
+            QueryEndpoint::Port(id) => Ok((id, None)),
+            QueryEndpoint::Address(to) => {
+                let (id, _) =
+                    self.find_port_by_address(to, None)?.ok_or_else(|| Invalid::new("to", to, accepted))?;
+                Ok((id, Some(to)))
             }
-            End::Host => Err(Invalid::new("to", "host", accepted).into()),
+            QueryEndpoint::Host => Err(Invalid::new("to", "host", accepted).into()),
         }
     }
 
-    fn found(&self, id: Uuid) -> Result<&PortRecord, EditError> {
-        self.wanted.port(id).map(Arc::as_ref).ok_or_else(|| missing(id))
+    fn require_port(&self, id: Uuid) -> Result<&PortRecord, EditError> {
+        self.desired.port(id).map(Arc::as_ref).ok_or_else(|| port_not_found(id))
     }
 
-    /// By which addresses a port may be reached from others: first its own, those of IPv4 before those of IPv6, then its floating IPs.
-    fn targets(&self, id: Uuid) -> Result<Vec<IpAddr>, EditError> {
-        let mut targets: Vec<IpAddr> = self.found(id)?.addresses.iter().map(|own| own.address).collect();
+    /// Returns a port's addresses in order of preference: fixed IPv4, fixed IPv6, then floating IPs.
+    fn target_addresses(&self, id: Uuid) -> Result<Vec<IpAddr>, EditError> {
+        let mut targets: Vec<IpAddr> =
+            self.require_port(id)?.addresses.iter().map(|fixed| fixed.address).collect();
         targets.sort_by_key(IpAddr::is_ipv6);
-        targets.extend(self.floats(id).into_iter().map(|(_, address)| address));
+        targets.extend(self.floating_ips(id).into_iter().map(|(_, address)| address));
         Ok(targets)
     }
 
-    /// By which addresses a port is reached from outside, and at which networks: its floating IPs, and its own in a network of the outside.
-    fn ways_in(&self, id: Uuid) -> Result<Vec<(Vni, IpAddr)>, EditError> {
-        let (port, mut ways) = (self.found(id)?, self.floats(id));
-        let network = self.wanted.networks.get(&port.network);
+    /// Returns the addresses at which a port is reachable from outside, each with the network of entry: its
+    /// floating IPs, and its fixed addresses in physical networks or routed subnets.
+    fn external_entry_points(&self, id: Uuid) -> Result<Vec<(Vni, IpAddr)>, EditError> {
+        let port = self.require_port(id)?;
+        let mut entry_points = self.floating_ips(id);
+        let network = self.desired.networks.get(&port.network);
         if let Some(network) = network.filter(|network| network.physical.is_some()) {
-            ways.extend(port.addresses.iter().map(|own| (network.vni, own.address)));
+            entry_points.extend(port.addresses.iter().map(|fixed| (network.vni, fixed.address)));
         }
-        for (vni, external) in self
+        let external_networks = self
             .fabric
             .networks
             .iter()
-            .filter(|(vni, _)| self.network(**vni).is_some_and(|(_, record)| record.is_external))
-        {
+            .filter(|(vni, _)| self.network(**vni).is_some_and(|(_, record)| record.is_external));
+        for (vni, external) in external_networks {
             let routed = external
                 .routes
                 .iter()
                 .filter(|(_, hop)| Some(**hop) == network.map(|network| Hop::Network(network.vni)));
-            let own = routed
-                .flat_map(|(prefix, _)| port.addresses.iter().filter(|own| prefix.contains(&own.address)));
-            ways.extend(own.map(|own| (*vni, own.address)));
+            let fixed = routed.flat_map(|(prefix, _)| {
+                port.addresses.iter().filter(|fixed| prefix.contains(&fixed.address))
+            });
+            entry_points.extend(fixed.map(|fixed| (*vni, fixed.address)));
         }
-        Ok(ways)
+        Ok(entry_points)
     }
 }
 
-fn missing(id: Uuid) -> EditError {
-    EditError::Missing { kind: Kind::Port, named: id.to_string() }
+fn port_not_found(id: Uuid) -> EditError {
+    EditError::Missing { kind: Kind::Port, name_or_id: id.to_string() }
 }
 
 #[cfg(test)]

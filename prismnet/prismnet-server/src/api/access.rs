@@ -19,7 +19,7 @@ use crate::{
         keys::{self, Kind},
         records::RemoteRecord,
     },
-    spec::{self, Invalid, at_most, quoted},
+    spec::{self, Invalid, ensure_max_len, quoted},
 };
 
 /// The destination that stands for all addresses of all nodes.
@@ -28,7 +28,7 @@ const REPORT_ENTRIES_MAX: usize = 65_536;
 const NODE_BYTES_MAX: usize = 255;
 /// How long a deletion waits for FiberLB to report that the last member is gone.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-const REPORT_POLL: Duration = Duration::from_millis(200);
+const REPORT_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Api {
     /// Refuses to delete a subnet, or its network, while load balancers have members at its addresses.
@@ -41,10 +41,10 @@ impl Api {
         project: &str,
         id: Uuid,
     ) -> Result<(), EditError> {
-        if self.editor.home(id).await?.as_deref() != Some(project) {
+        if self.editor.owning_project(id).await?.as_deref() != Some(project) {
             return Ok(());
         }
-        let subnets = if kind == Kind::Network { self.editor.of_network(id).await? } else { vec![id] };
+        let subnets = if kind == Kind::Network { self.editor.subnet_ids(id).await? } else { vec![id] };
         let scan = Scan::under(keys::balancers(""));
         let deadline = Instant::now() + REPORT_TIMEOUT;
         loop {
@@ -60,7 +60,7 @@ impl Api {
                     user: String::new(),
                 });
             }
-            sleep(REPORT_POLL).await;
+            sleep(REPORT_POLL_INTERVAL).await;
         }
     }
 
@@ -90,28 +90,31 @@ impl Api {
         is_removal: bool,
     ) -> Result<AccessRecord, Status> {
         let mut entries = AccessRecord::default();
-        for prefix in at_most("blocked_prefixes", blocked, ACCESS_ENTRIES_MAX).map_err(EditError::from)? {
-            entries
-                .blocked
-                .insert(spec::prefix("blocked_prefixes", prefix).map_err(EditError::from)?.trunc());
+        for prefix in
+            ensure_max_len("blocked_prefixes", blocked, ACCESS_ENTRIES_MAX).map_err(EditError::from)?
+        {
+            let prefix = spec::parse_prefix("blocked_prefixes", prefix).map_err(EditError::from)?;
+            entries.blocked.insert(prefix.trunc());
         }
-        for request in at_most("exceptions", exceptions, ACCESS_ENTRIES_MAX).map_err(EditError::from)? {
+        for request in
+            ensure_max_len("exceptions", exceptions, ACCESS_ENTRIES_MAX).map_err(EditError::from)?
+        {
             let project = match request.project.as_str() {
                 "" => None,
                 // The project may have been deleted.
                 id if is_removal && Uuid::try_parse(id).is_ok() => Some(id.to_owned()),
                 name => Some(self.projects.resolve(caller, name).await?),
             };
-            entries.exceptions.insert(exception(request, project).map_err(EditError::from)?);
+            entries.exceptions.insert(parse_exception(request, project).map_err(EditError::from)?);
         }
         Ok(entries)
     }
 }
 
-fn exception(request: &v1::AccessException, project: Option<String>) -> Result<Exception, Invalid> {
+fn parse_exception(request: &v1::AccessException, project: Option<String>) -> Result<Exception, Invalid> {
     let destination = match request.destination.as_str() {
         NODES => None,
-        prefix => Some(spec::prefix("destination", prefix)?.trunc()),
+        prefix => Some(spec::parse_prefix("destination", prefix)?.trunc()),
     };
     let v1::AccessException { protocol, port_range_min, port_range_max, .. } = *request;
     let mut rule = v1::RuleSpec { protocol, port_range_min, port_range_max, ..v1::RuleSpec::default() };
@@ -128,17 +131,17 @@ fn exception(request: &v1::AccessException, project: Option<String>) -> Result<E
     })
 }
 
-fn balancers(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, Invalid> {
+fn parse_balancers_report(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, Invalid> {
     if report.node.is_empty() || report.node.len() > NODE_BYTES_MAX || report.node.contains('/') {
         return Err(Invalid::new("node", quoted(&report.node), "a node's name"));
     }
     let parse =
         |text: &str| text.parse().map_err(|_error| Invalid::new("address", quoted(text), "an IP address"));
     let mut record = BalancersRecord { version: report.version, ..BalancersRecord::default() };
-    for address in at_most("addresses", &report.addresses, REPORT_ENTRIES_MAX)? {
+    for address in ensure_max_len("addresses", &report.addresses, REPORT_ENTRIES_MAX)? {
         record.addresses.insert(parse(address)?);
     }
-    for listener in at_most("listeners", &report.listeners, REPORT_ENTRIES_MAX)? {
+    for listener in ensure_max_len("listeners", &report.listeners, REPORT_ENTRIES_MAX)? {
         let service = u8::try_from(listener.protocol).ok().zip(u16::try_from(listener.port).ok());
         let service =
             service.ok_or_else(|| Invalid::new("listeners", listener.port, "an IP protocol and a port"))?;
@@ -147,8 +150,9 @@ fn balancers(report: &v1::ReportBalancersRequest) -> Result<BalancersRecord, Inv
             address => record.listeners.entry(parse(address)?).or_default().insert(service),
         };
     }
-    for id in at_most("subnet_ids", &report.subnet_ids, REPORT_ENTRIES_MAX)? {
-        record.subnets.insert(id.parse().map_err(|_error| Invalid::new("subnet_ids", quoted(id), "an ID"))?);
+    for id in ensure_max_len("subnet_ids", &report.subnet_ids, REPORT_ENTRIES_MAX)? {
+        let id = id.parse().map_err(|_error| Invalid::new("subnet_ids", quoted(id), "an ID"))?;
+        record.subnets.insert(id);
     }
     record.addresses.retain(|address| is_routable(*address) && *address != prismnet_proto::hosts::NAT_HOST);
     record.listeners.retain(|address, _| is_routable(*address));
@@ -193,7 +197,7 @@ impl NodeAccess for Api {
         request: Request<v1::ReportBalancersRequest>,
     ) -> Result<Response<v1::ReportBalancersResponse>, Status> {
         Caller::admit_to(&request, Action::Write, &Resource::Namespace("fiberlb"))?;
-        let record = balancers(request.get_ref()).map_err(EditError::from)?;
+        let record = parse_balancers_report(request.get_ref()).map_err(EditError::from)?;
         let key = keys::balancers(&request.get_ref().node);
         let store = self.editor.store();
         let stored = read::<BalancersRecord>(store, &key).await.map_err(EditError::from)?;

@@ -1,4 +1,4 @@
-//! Address groups.
+//! The `AddressGroups` gRPC service.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateAddressGroup, DeleteAddressGroup, Stored, UpdateAddressGroup},
     metadata::{keys::Kind, records::AddressGroupRecord},
@@ -24,7 +24,8 @@ impl AddressGroups for Api {
     ) -> Result<Response<AddressGroup>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateAddressGroupRequest { project, spec } = request.into_inner();
-        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = require_spec(spec)?;
         let change = CreateAddressGroup { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::address_group(Stored { project, id, version, record })))
@@ -36,7 +37,8 @@ impl AddressGroups for Api {
     ) -> Result<Response<AddressGroup>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetAddressGroupRequest { project, address_group } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
         let stored = self.editor.object(Kind::AddressGroup, &project, id).await?;
         Ok(Response::new(wire::address_group(stored)))
     }
@@ -48,9 +50,9 @@ impl AddressGroups for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListAddressGroupsRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let is_wanted = |_: &AddressGroupRecord| true;
+        let filter = |_: &AddressGroupRecord| true;
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::AddressGroup, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::AddressGroup, &project), page, filter).await?;
         let address_groups = items.into_iter().map(wire::address_group).collect();
         Ok(Response::new(ListAddressGroupsResponse { address_groups, next_page_token }))
     }
@@ -62,8 +64,9 @@ impl AddressGroups for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateAddressGroupRequest { project, address_group, spec, expected_version } =
             request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
+        let spec = require_spec(spec)?;
         let change = UpdateAddressGroup { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::address_group(Stored { project, id, version, record })))
@@ -75,7 +78,8 @@ impl AddressGroups for Api {
     ) -> Result<Response<DeleteAddressGroupResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteAddressGroupRequest { project, address_group, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::AddressGroup, &address_group).await?;
         let change = DeleteAddressGroup { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteAddressGroupResponse { version: version.0 }))

@@ -1,4 +1,4 @@
-//! Explanations: whether somebody reaches somebody else, and what stops it; what the program does with a packet, and what has become of others.
+//! The `Explanations` gRPC service: reachability analysis, packet traces and flow logs.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use tokio::task::block_in_place;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place};
+use super::{Api, Caller, ResourceRef};
 use crate::{
     editor::{EditError, Stored},
     metadata::{
@@ -20,59 +20,71 @@ use crate::{
         records::PortRecord,
     },
     spec::{self, Invalid},
-    why::{Diagnosis, End, Outcome, Question, Step, TenantView, Traffic},
+    why::{Diagnosis, Outcome, QueryEndpoint, ReachabilityQuery, Step, TenantView, Traffic},
 };
 
 impl Api {
-    /// Whom a request names in a field.
-    async fn end(&self, caller: &Caller, project: &str, (field, named): (&str, &str)) -> Result<End, Status> {
-        if named.is_empty() {
+    /// Resolves a request's `from` or `to` field to a port, an address or the hosts.
+    async fn resolve_endpoint(
+        &self,
+        caller: &Caller,
+        project: &str,
+        (field, value): (&str, &str),
+    ) -> Result<QueryEndpoint, Status> {
+        if value.is_empty() {
             let accepted = "a port's name, id or address, or an address outside";
             return Err(EditError::from(Invalid::new(field, "nothing", accepted)).into());
         }
-        if named.parse::<IpAddr>().is_ok() {
-            return Ok(End::Address(spec::address(field, named).map_err(EditError::from)?));
+        if value.parse::<IpAddr>().is_ok() {
+            return Ok(QueryEndpoint::Address(spec::parse_address(field, value).map_err(EditError::from)?));
         }
-        let Place { project, id } = match self.find(caller, project, Kind::Port, named).await {
-            Err(status) if status.code() == tonic::Code::NotFound && named == "host" => return Ok(End::Host),
-            found => found?,
+        let ResourceRef { project, id } = match self.find(caller, project, Kind::Port, value).await {
+            Err(status) if status.code() == tonic::Code::NotFound && value == "host" => {
+                return Ok(QueryEndpoint::Host);
+            }
+            result => result?,
         };
         let port: Stored<PortRecord> = self.editor.object(Kind::Port, &project, id).await?;
-        Ok(End::Port(port.id))
+        Ok(QueryEndpoint::Port(port.id))
     }
 
-    /// What a request asks: from whom, to whom, by which protocol and at which port.
-    pub(super) async fn question(
+    /// Builds a reachability query from a request's source, destination, protocol and port.
+    pub(super) async fn reachability_query(
         &self,
         caller: &Caller,
         project: &str,
         (from, to, protocol, port): (&str, &str, u32, u32),
-    ) -> Result<Question, Status> {
-        Ok(Question {
-            from: self.end(caller, project, ("from", from)).await?,
-            to: self.end(caller, project, ("to", to)).await?,
-            traffic: traffic(protocol, port).map_err(EditError::from)?,
+    ) -> Result<ReachabilityQuery, Status> {
+        Ok(ReachabilityQuery {
+            from: self.resolve_endpoint(caller, project, ("from", from)).await?,
+            to: self.resolve_endpoint(caller, project, ("to", to)).await?,
+            traffic: parse_traffic(protocol, port).map_err(EditError::from)?,
         })
     }
 
-    /// What a caller may know of the networks, as one revision has it. `project` is the one that the question is about.
+    /// Loads the networks visible to the caller at one revision, for a query about `project`.
     ///
-    /// All records are read for it. People ask seldom, and a copy in every process would cost more.
-    pub(super) async fn sight(&self, caller: &Caller, project: String) -> Result<TenantView, EditError> {
-        let (mut sight, mut token) = (TenantView::new(project, caller.sees_all()), None);
+    /// This scans all records. Queries are rare, so a cache in every process would cost more.
+    pub(super) async fn tenant_view(
+        &self,
+        caller: &Caller,
+        project: String,
+    ) -> Result<TenantView, EditError> {
+        let mut view = TenantView::new(project, caller.sees_all());
+        let mut token = None;
         loop {
             let Page { records, next, .. } =
                 self.editor.store().scan(keys::PREFIX, 0, token.as_ref()).await?;
-            for found in &records {
-                sight.take(found, caller.sees(keys::project_of(&found.key)));
+            for record in &records {
+                view.add_record(record, caller.sees(keys::project_of(&record.key)));
             }
             token = next;
             if token.is_none() {
                 break;
             }
         }
-        let machines = self.machines.living().await?;
-        Ok(block_in_place(|| sight.complete(machines)))
+        let nodes = self.nodes.living().await?;
+        Ok(block_in_place(|| view.complete(nodes)))
     }
 }
 
@@ -82,32 +94,32 @@ impl Explanations for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let WhyRequest { project, from, to, protocol, port } = request.into_inner();
         let scope = self.projects.resolve(&caller, &project).await?;
-        let question = self.question(&caller, &project, (&from, &to, protocol, port)).await?;
-        let sight = self.sight(&caller, scope).await?;
-        Ok(Response::new(response(sight.why(&question)?)))
+        let query = self.reachability_query(&caller, &project, (&from, &to, protocol, port)).await?;
+        let view = self.tenant_view(&caller, scope).await?;
+        Ok(Response::new(why_response(view.diagnose(&query)?)))
     }
 
     async fn trace(&self, request: Request<TraceRequest>) -> Result<Response<TraceResponse>, Status> {
-        self.traced(request).await.map(Response::new)
+        self.trace_packet(request).await.map(Response::new)
     }
 
     async fn list_flows(
         &self,
         request: Request<ListFlowsRequest>,
     ) -> Result<Response<ListFlowsResponse>, Status> {
-        self.flows(request).await.map(Response::new)
+        self.collect_flows(request).await.map(Response::new)
     }
 }
 
-/// What a request asks about.
-pub(super) fn traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
-    let found = u16::try_from(port).ok().filter(|port| *port > 0);
-    let found = found.ok_or_else(|| Invalid::new("port", port, "1 to 65535"));
+/// Validates a request's protocol and port.
+pub(super) fn parse_traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
+    let valid_port = u16::try_from(port).ok().filter(|port| *port > 0);
+    let valid_port = valid_port.ok_or_else(|| Invalid::new("port", port, "1 to 65535"));
     match protocol {
         1 | 58 => Ok(Traffic::Ping),
-        6 => found.map(Traffic::Tcp),
-        17 => found.map(Traffic::Udp),
-        33 | 132 | 136 => found.map(|port| Traffic::Ports(protocol.to_le_bytes()[0], port)),
+        6 => valid_port.map(Traffic::Tcp),
+        17 => valid_port.map(Traffic::Udp),
+        33 | 132 | 136 => valid_port.map(|port| Traffic::Ports(protocol.to_le_bytes()[0], port)),
         _ => Err(Invalid::new(
             "protocol",
             protocol,
@@ -116,29 +128,29 @@ pub(super) fn traffic(protocol: u32, port: u32) -> Result<Traffic, Invalid> {
     }
 }
 
-fn response(told: Diagnosis) -> WhyResponse {
-    let outcome = match told.outcome {
+fn why_response(diagnosis: Diagnosis) -> WhyResponse {
+    let outcome = match diagnosis.outcome {
         Outcome::Reached => v1::Outcome::Reached,
         Outcome::OneWay => v1::Outcome::OneWay,
         Outcome::Stopped => v1::Outcome::Stopped,
         Outcome::Beyond => v1::Outcome::Beyond,
     };
-    let [from_address, to_address] = match told.addresses {
-        Some((from, to)) => [from, to].map(|address| address.to_string()),
-        None => [String::new(), String::new()],
+    let (from_address, to_address) = match diagnosis.addresses {
+        Some((from, to)) => (from.to_string(), to.to_string()),
+        None => (String::new(), String::new()),
     };
     WhyResponse {
         outcome: outcome.into(),
-        message: told.message,
-        remedy: told.remedy,
-        steps: told.steps.into_iter().map(step).collect(),
+        message: diagnosis.message,
+        remedy: diagnosis.remedy,
+        steps: diagnosis.steps.into_iter().map(step_to_proto).collect(),
         from_address,
         to_address,
-        reason: told.reason.to_owned(),
+        reason: diagnosis.reason.to_owned(),
     }
 }
 
-pub(super) fn step(Step { passes, message, rule }: Step) -> v1::Step {
+pub(super) fn step_to_proto(Step { passes, message, rule }: Step) -> v1::Step {
     let rule_id = rule.as_ref().map(Uuid::to_string).unwrap_or_default();
     v1::Step { passes, message, rule_id }
 }

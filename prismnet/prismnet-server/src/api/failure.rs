@@ -1,4 +1,4 @@
-//! Every way to fail, as a gRPC status that a caller can act on.
+//! Maps [`EditError`] to gRPC status codes.
 
 use std::sync::Arc;
 
@@ -14,27 +14,27 @@ impl From<EditError> for Status {
             EditError::Invalid(_)
             | EditError::Ambiguous { .. }
             | EditError::Overlaps { .. }
-            | EditError::TooMuch => Code::InvalidArgument,
+            | EditError::TooLarge => Code::InvalidArgument,
             EditError::Missing { .. } => Code::NotFound,
             EditError::Exists { .. }
-            | EditError::SameRule { .. }
-            | EditError::RuleTwice { .. }
+            | EditError::RuleExists { .. }
+            | EditError::DuplicateRule { .. }
             | EditError::AddressTaken { .. }
             | EditError::MacTaken { .. } => Code::AlreadyExists,
             EditError::Conflict(_)
             | EditError::InUse { .. }
-            | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
+            | EditError::Quota(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }
-            EditError::NoneLeft { .. }
+            EditError::SubnetExhausted { .. }
             | EditError::AddressBudget { .. }
-            | EditError::Withheld(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
-            EditError::Changed { .. } | EditError::Contended => Code::Aborted,
+            | EditError::Quota(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
+            EditError::VersionMismatch { .. } | EditError::Contended => Code::Aborted,
             EditError::Busy => Code::Unavailable,
             EditError::Store(error) => code(error),
         };
         let mut status = Self::new(code, chain(&error).to_string());
-        // Neutron's API tells the same in words and codes of its own.
+        // The Neutron API reads the source to choose its own error type and message.
         status.set_source(Arc::new(error));
         status
     }

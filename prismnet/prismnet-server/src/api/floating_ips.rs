@@ -1,4 +1,4 @@
-//! Floating IPs: addresses outside that projects have.
+//! The `FloatingIps` gRPC service.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateFloatingIp, DeleteFloatingIp, Stored, UpdateFloatingIp},
     metadata::{keys::Kind, records::FloatingIpRecord},
@@ -28,13 +28,14 @@ impl Api {
         Ok(spec)
     }
 
-    /// The names of floating IPs, if this is the first living node, which publishes them.
+    /// Returns the DNS names of floating IPs to publish. Only the first live node publishes them, and only
+    /// while its plan is current.
     pub(crate) async fn dns_names(self) -> Option<photon_addresses::dns::Names> {
-        let living = self.machines.living().await.ok()?;
-        let plan = self.witness.as_ref()?.plans.borrow();
+        let live_nodes = self.nodes.living().await.ok()?;
+        let plan = self.data_plane.as_ref()?.plans.borrow();
         let is_current =
-            plan.version > Version::ABSENT && living.values().all(|node| node.version <= plan.version);
-        (is_current && living.keys().next() == self.machine.as_ref()).then(|| plan.dns_names())
+            plan.version > Version::ABSENT && live_nodes.values().all(|node| node.version <= plan.version);
+        (is_current && live_nodes.keys().next() == self.local_node.as_ref()).then(|| plan.dns_names())
     }
 }
 
@@ -46,10 +47,8 @@ impl FloatingIps for Api {
     ) -> Result<Response<FloatingIp>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateFloatingIpRequest { project, spec } = request.into_inner();
-        let (project, spec) = (
-            self.projects.resolve(&caller, &project).await?,
-            self.with_checked_name(&caller, given(spec)?).await?,
-        );
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = self.with_checked_name(&caller, require_spec(spec)?).await?;
         let change = CreateFloatingIp { spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))
@@ -61,7 +60,8 @@ impl FloatingIps for Api {
     ) -> Result<Response<FloatingIp>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetFloatingIpRequest { project, floating_ip } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
         let stored = self.editor.object(Kind::FloatingIp, &project, id).await?;
         Ok(Response::new(wire::floating_ip(stored)))
     }
@@ -73,9 +73,9 @@ impl FloatingIps for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListFloatingIpsRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let is_wanted = |_: &FloatingIpRecord| true;
+        let filter = |_: &FloatingIpRecord| true;
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::FloatingIp, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::FloatingIp, &project), page, filter).await?;
         let floating_ips = items.into_iter().map(wire::floating_ip).collect();
         Ok(Response::new(ListFloatingIpsResponse { floating_ips, next_page_token }))
     }
@@ -86,8 +86,9 @@ impl FloatingIps for Api {
     ) -> Result<Response<FloatingIp>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateFloatingIpRequest { project, floating_ip, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
-        let spec = self.with_checked_name(&caller, given(spec)?).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
+        let spec = self.with_checked_name(&caller, require_spec(spec)?).await?;
         let change = UpdateFloatingIp { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::floating_ip(Stored { project, id, version, record })))
@@ -99,7 +100,8 @@ impl FloatingIps for Api {
     ) -> Result<Response<DeleteFloatingIpResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteFloatingIpRequest { project, floating_ip, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
+        let ResourceRef { project, id } =
+            self.find(&caller, &project, Kind::FloatingIp, &floating_ip).await?;
         let change = DeleteFloatingIp { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteFloatingIpResponse { version: version.0 }))

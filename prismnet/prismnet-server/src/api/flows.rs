@@ -14,123 +14,128 @@ use crate::{
     metadata::keys::Kind,
 };
 
-/// What somebody wants to know of, and may.
+/// Selects the records that the caller requested and is allowed to see.
 struct FlowFilter {
-    /// `None`: all of them.
+    /// `None` matches all projects.
     project: Option<String>,
     port: Option<Uuid>,
-    refused: bool,
+    refused_only: bool,
 }
 
 impl FlowFilter {
-    fn has(&self, line: &Line) -> bool {
+    fn matches(&self, line: &Line) -> bool {
         self.project.as_ref().is_none_or(|project| *project == line.project)
             && self.port.is_none_or(|port| port == line.port)
-            && (!self.refused || line.event == EventKind::Refused)
+            && (!self.refused_only || line.event == EventKind::Refused)
     }
 }
 
 impl Api {
-    /// What this machine has written down, and what all others say.
-    pub(super) async fn flows(
+    /// Merges this node's flow log with those of the other live nodes.
+    pub(super) async fn collect_flows(
         &self,
         request: Request<ListFlowsRequest>,
     ) -> Result<ListFlowsResponse, Status> {
-        let (token, caller) = (peers::token(&request), Caller::admit(&request, Action::Read)?);
+        let token = peers::bearer_token(&request);
+        let caller = Caller::admit(&request, Action::Read)?;
         let request = request.into_inner();
-        let wanted = FlowFilter {
+        let filter = FlowFilter {
             project: self.projects.scope(&caller, &request.project).await?,
             port: match request.port.as_str() {
                 "" => None,
-                named => Some(self.find(&caller, &request.project, Kind::Port, named).await?.id),
+                name_or_id => Some(self.find(&caller, &request.project, Kind::Port, name_or_id).await?.id),
             },
-            refused: request.refused,
+            refused_only: request.refused,
         };
-        let is_asked = |machine: &str| request.machine.is_empty() || request.machine == machine;
-        let mut all = match self.machine.as_deref().filter(|own| is_asked(own)) {
-            Some(own) => self.own_flows(own, &request, &wanted)?,
+        let is_selected = |node: &str| request.machine.is_empty() || request.machine == node;
+        let mut merged = match self.local_node.as_deref().filter(|local_node| is_selected(local_node)) {
+            Some(local_node) => self.local_flows(local_node, &request, &filter)?,
             None => ListFlowsResponse::default(),
         };
-        let machines = self.machines.living().await.map_err(EditError::from)?.into_iter();
-        let others = machines.filter(|(name, _)| is_asked(name) && self.machine.as_ref() != Some(name));
-        let answers = others.map(|(name, record)| self.flows_of(name, record.api, &request, token.clone()));
-        for (name, answer) in join_all(answers).await {
-            match answer {
-                Ok(answer) => {
-                    all.records.extend(answer.records);
-                    all.positions.extend(answer.positions);
-                    all.has_more |= answer.has_more;
-                    all.lost_records += answer.lost_records;
+        let nodes = self.nodes.living().await.map_err(EditError::from)?.into_iter();
+        let remote_nodes =
+            nodes.filter(|(name, _)| is_selected(name) && self.local_node.as_ref() != Some(name));
+        let queries =
+            remote_nodes.map(|(name, record)| self.remote_flows(name, record.api, &request, token.clone()));
+        for (name, response) in join_all(queries).await {
+            match response {
+                Ok(response) => {
+                    merged.records.extend(response.records);
+                    merged.positions.extend(response.positions);
+                    merged.has_more |= response.has_more;
+                    merged.lost_records += response.lost_records;
                 }
                 Err(error) => {
-                    let machine = name.as_str();
+                    let node = name.as_str();
                     tracing::debug!(
                         error = error.as_str(),
-                        machine,
+                        machine = node,
                         "a machine does not say which flows it has had"
                     );
-                    // The next request goes on where this one has begun.
-                    let position = request.positions.get(machine).cloned();
-                    all.positions.extend(position.map(|position| (name.clone(), position)));
-                    all.unanswered.push(name);
+                    // Keep this node's position, so that the next request retries from it.
+                    let position = request.positions.get(node).cloned();
+                    merged.positions.extend(position.map(|position| (name.clone(), position)));
+                    merged.unanswered.push(name);
                 }
             }
         }
-        all.records.sort_by_key(|record| record.unix_ms);
-        Ok(all)
+        merged.records.sort_by_key(|record| record.unix_ms);
+        Ok(merged)
     }
 
-    fn own_flows(
+    fn local_flows(
         &self,
-        own: &str,
+        local_node: &str,
         request: &ListFlowsRequest,
-        wanted: &FlowFilter,
+        filter: &FlowFilter,
     ) -> Result<ListFlowsResponse, Status> {
-        let Some(witness) = &self.witness else { return Ok(ListFlowsResponse::default()) };
-        let from = request.positions.get(own).and_then(|position| position.parse().ok());
+        let Some(data_plane) = &self.data_plane else { return Ok(ListFlowsResponse::default()) };
+        let from = request.positions.get(local_node).and_then(|position| position.parse().ok());
         let since_unix_ms = u64::try_from(request.since_unix_ms).unwrap_or_default();
-        let page = block_in_place(|| witness.archive.read(from, since_unix_ms, |line| wanted.has(line)));
         let page =
-            page.map_err(|error| Status::internal(format!("the flows of {own} cannot be read: {error}")))?;
+            block_in_place(|| data_plane.archive.read(from, since_unix_ms, |line| filter.matches(line)));
+        let page = page.map_err(|error| {
+            Status::internal(format!("the flows of {local_node} cannot be read: {error}"))
+        })?;
         Ok(ListFlowsResponse {
-            records: page.lines.into_iter().map(|line| record(own, line)).collect(),
-            positions: [(own.to_owned(), page.position.to_string())].into(),
+            records: page.lines.into_iter().map(|line| flow_to_proto(local_node, line)).collect(),
+            positions: [(local_node.to_owned(), page.position.to_string())].into(),
             has_more: !page.is_last,
-            lost_records: witness.archive.lost().get(),
+            lost_records: data_plane.archive.lost().get(),
             unanswered: Vec::new(),
         })
     }
 
-    /// What another machine says, by its name; or why it says nothing.
-    async fn flows_of(
+    /// Queries another node's flow log. Returns the node's name with the result.
+    async fn remote_flows(
         &self,
-        machine: String,
+        node: String,
         api: String,
         request: &ListFlowsRequest,
         token: Option<Token>,
     ) -> (String, Result<ListFlowsResponse, String>) {
-        let mut peer = match self.peers.at(&api, token) {
+        let mut peer = match self.peers.connect_lazy(&api, token) {
             Ok(peer) => peer,
-            Err(error) => return (machine, Err(chain(&error).to_string())),
+            Err(error) => return (node, Err(chain(&error).to_string())),
         };
-        let request = ListFlowsRequest { machine: machine.clone(), ..request.clone() };
-        let answered = peer.list_flows(request).await;
-        (machine, answered.map(Response::into_inner).map_err(|status| status.to_string()))
+        let request = ListFlowsRequest { machine: node.clone(), ..request.clone() };
+        let result = peer.list_flows(request).await;
+        (node, result.map(Response::into_inner).map_err(|status| status.to_string()))
     }
 }
 
-fn record(machine: &str, line: Line) -> FlowRecord {
+fn flow_to_proto(node: &str, line: Line) -> FlowRecord {
     let event = match line.event {
         EventKind::Began => FlowEvent::Began,
         EventKind::Ended => FlowEvent::Ended,
         EventKind::Refused => FlowEvent::Refused,
     };
     FlowRecord {
-        machine: machine.to_owned(),
-        unix_ms: wire::signed(line.unix_ms),
+        machine: node.to_owned(),
+        unix_ms: wire::saturating_i64(line.unix_ms),
         event: event.into(),
         flow_id: line.flow,
-        began_unix_ms: wire::signed(line.began_unix_ms),
+        began_unix_ms: wire::saturating_i64(line.began_unix_ms),
         project_id: line.project,
         network_id: line.network.to_string(),
         port_id: line.port.to_string(),

@@ -12,10 +12,10 @@ use prismnet_proto::v1::{
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{
-        AddRules, CreateGroup, CreateUsualGroup, DeleteGroup, DeleteRule, EditError, Stored, UpdateGroup,
+        AddRules, CreateDefaultGroup, CreateGroup, DeleteGroup, DeleteRule, EditError, Stored, UpdateGroup,
     },
     metadata::{
         keys::{self, Kind},
@@ -23,59 +23,64 @@ use crate::{
     },
 };
 
-/// The rules in a record, whose group is in its key.
-fn rules(found: &Record) -> Result<Vec<Rule>, StoreError> {
-    let Some(keys::Place::Rules(group, _)) = keys::place(&found.key) else {
-        return Err(StoreError::corrupt(&found.key, "it is not the key of rules"));
+/// Decodes a record of rules, taking the group's ID from its key.
+fn decode_rules(entry: &Record) -> Result<Vec<Rule>, StoreError> {
+    let Some(keys::RecordKey::Rules(group, _)) = keys::parse_record_key(&entry.key) else {
+        return Err(StoreError::corrupt(&entry.key, "it is not the key of rules"));
     };
-    let (page, project): (RulesRecord, _) = (found.decode()?, keys::project_of(&found.key));
+    let page: RulesRecord = entry.decode()?;
+    let project = keys::project_of(&entry.key);
     let rule = |(id, record): (&Uuid, &RuleRecord)| {
-        let (version, record) = (page.version_of(*id, found.version), record.clone());
+        let version = page.version_of(*id, entry.version);
+        let record = record.clone();
         wire::rule(group, Stored { project: project.to_owned(), id: *id, version, record })
     };
     Ok(page.rules.iter().map(rule).collect())
 }
 
 impl Api {
-    /// Finds a rule by its id, and its group. Who may know of all projects need not say in which one it is.
-    async fn rule(
+    /// Finds a rule by ID and returns it with its group's ID. A caller with access to all projects may omit
+    /// the project.
+    async fn find_rule(
         &self,
         caller: &Caller,
         project: &str,
-        named: &str,
+        name_or_id: &str,
     ) -> Result<(Uuid, Stored<RuleRecord>), Status> {
-        let own = self.projects.resolve(caller, project).await?;
-        let id = self.editor.id(Kind::Rule, &own, named).await?;
-        let is_anywhere = caller.spans_projects(project);
-        Ok(self.editor.rule((!is_anywhere).then_some(own.as_str()), id).await?)
+        let resolved_project = self.projects.resolve(caller, project).await?;
+        let id = self.editor.resolve_id(Kind::Rule, &resolved_project, name_or_id).await?;
+        let spans_projects = caller.spans_projects(project);
+        Ok(self.editor.rule((!spans_projects).then_some(resolved_project.as_str()), id).await?)
     }
 
-    /// Finds a group. Every project has one called `default` as soon as somebody asks for it.
+    /// Finds a security group. A project's `default` group is created on first use.
     pub(super) async fn find_group(
         &self,
         caller: &Caller,
         project: &str,
-        named: &str,
-    ) -> Result<Place, Status> {
-        match self.find(caller, project, Kind::Group, named).await {
-            Err(status) if status.code() == Code::NotFound && named == "default" => {
-                match self.create_usual_group(caller, project).await {
+        name_or_id: &str,
+    ) -> Result<ResourceRef, Status> {
+        match self.find(caller, project, Kind::Group, name_or_id).await {
+            Err(status) if status.code() == Code::NotFound && name_or_id == "default" => {
+                match self.create_default_group(caller, project).await {
                     Err(status) if status.code() != Code::AlreadyExists => Err(status),
-                    _ => self.find(caller, project, Kind::Group, named).await,
+                    _ => self.find(caller, project, Kind::Group, name_or_id).await,
                 }
             }
-            found => found,
+            result => result,
         }
     }
 
-    /// Creates the group that ports come into for which none is named. Otherwise the first one of them does.
-    pub(super) async fn create_usual_group(
+    /// Creates the project's `default` group. Otherwise it is created with the first port that specifies no
+    /// group.
+    pub(super) async fn create_default_group(
         &self,
         caller: &Caller,
         project: &str,
     ) -> Result<SecurityGroup, Status> {
         let project = self.projects.resolve(caller, project).await?;
-        let ((id, record), version) = self.editor.edit(&project, &caller.author(), &CreateUsualGroup).await?;
+        let ((id, record), version) =
+            self.editor.edit(&project, &caller.author(), &CreateDefaultGroup).await?;
         Ok(wire::group(Stored { project, id, version, record }))
     }
 }
@@ -88,7 +93,8 @@ impl SecurityGroups for Api {
     ) -> Result<Response<SecurityGroup>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateSecurityGroupRequest { project, spec, rules, without_egress } = request.into_inner();
-        let (project, spec) = (self.projects.resolve(&caller, &project).await?, given(spec)?);
+        let project = self.projects.resolve(&caller, &project).await?;
+        let spec = require_spec(spec)?;
         let change = CreateGroup { spec: &spec, rules: &rules, without_egress };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::group(Stored { project, id, version, record })))
@@ -100,7 +106,7 @@ impl SecurityGroups for Api {
     ) -> Result<Response<SecurityGroup>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetSecurityGroupRequest { project, security_group } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
         let stored = self.editor.object(Kind::Group, &project, id).await?;
         Ok(Response::new(wire::group(stored)))
     }
@@ -125,8 +131,8 @@ impl SecurityGroups for Api {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateSecurityGroupRequest { project, security_group, spec, expected_version } =
             request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
+        let spec = require_spec(spec)?;
         let change = UpdateGroup { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::group(Stored { project, id, version, record })))
@@ -138,7 +144,7 @@ impl SecurityGroups for Api {
     ) -> Result<Response<DeleteSecurityGroupResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteSecurityGroupRequest { project, security_group, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Group, &security_group).await?;
         let change = DeleteGroup { id, expected: Version(expected_version) };
         let version = self.delete_all(&project, &caller, &change).await?;
         Ok(Response::new(DeleteSecurityGroupResponse { version: version.0 }))
@@ -150,17 +156,17 @@ impl SecurityGroups for Api {
     ) -> Result<Response<AddRulesResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let AddRulesRequest { project, security_group, rules } = request.into_inner();
-        let Place { project, id: group } = self.find_group(&caller, &project, &security_group).await?;
+        let ResourceRef { project, id: group } = self.find_group(&caller, &project, &security_group).await?;
         let change = AddRules { group, rules: &rules };
-        let (made, version) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let (created, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         let rule = |(id, record)| wire::rule(group, Stored { project: project.clone(), id, version, record });
-        Ok(Response::new(AddRulesResponse { rules: made.into_iter().map(rule).collect() }))
+        Ok(Response::new(AddRulesResponse { rules: created.into_iter().map(rule).collect() }))
     }
 
     async fn get_rule(&self, request: Request<GetRuleRequest>) -> Result<Response<Rule>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetRuleRequest { project, rule } = request.into_inner();
-        let (group, stored) = self.rule(&caller, &project, &rule).await?;
+        let (group, stored) = self.find_rule(&caller, &project, &rule).await?;
         Ok(Response::new(wire::rule(group, stored)))
     }
 
@@ -171,17 +177,18 @@ impl SecurityGroups for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListRulesRequest { project, security_group, page_size, page_token } = request.into_inner();
         let prefix = match security_group.as_str() {
-            "" => keys::all(Kind::Rule, self.projects.scope(&caller, &project).await?.as_deref()),
-            named => {
-                let Place { project, id } = self.find(&caller, &project, Kind::Group, named).await?;
-                // A group without rules is another answer than none.
+            "" => keys::kind_prefix(Kind::Rule, self.projects.scope(&caller, &project).await?.as_deref()),
+            name_or_id => {
+                let ResourceRef { project, id } =
+                    self.find(&caller, &project, Kind::Group, name_or_id).await?;
+                // A missing group must give `NotFound`, not an empty list.
                 self.editor.object::<GroupRecord>(Kind::Group, &project, id).await?;
                 keys::rules(&project, id)
             }
         };
         let page = (page_size, page_token.as_str());
-        let listed = photon_records::page_of_parts(self.editor.store(), &prefix, page, rules).await;
-        let Listed { items: rules, next_page_token } = listed.map_err(EditError::from)?;
+        let result = photon_records::page_of_parts(self.editor.store(), &prefix, page, decode_rules).await;
+        let Listed { items: rules, next_page_token } = result.map_err(EditError::from)?;
         Ok(Response::new(ListRulesResponse { rules, next_page_token }))
     }
 
@@ -191,7 +198,7 @@ impl SecurityGroups for Api {
     ) -> Result<Response<DeleteRuleResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteRuleRequest { project, rule } = request.into_inner();
-        let (group, Stored { project, id, .. }) = self.rule(&caller, &project, &rule).await?;
+        let (group, Stored { project, id, .. }) = self.find_rule(&caller, &project, &rule).await?;
         let ((), version) = self.editor.edit(&project, &caller.author(), &DeleteRule { group, id }).await?;
         Ok(Response::new(DeleteRuleResponse { version: version.0 }))
     }

@@ -1,4 +1,4 @@
-//! The `Hosts` service: default networks, tunnels, and what FiberLB asks.
+//! The `Hosts` service: default networks, tunnels, and FiberLB's member resolution and VIPs.
 
 use futures::stream::BoxStream;
 use metadata_store::{Commit, MetadataStore as _, Version, Write, encode};
@@ -10,7 +10,7 @@ use prismnet_proto::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place};
+use super::{Api, Caller, ResourceRef};
 use crate::{
     devices::probe,
     editor::{CloseNewCloud, CreateVip, DeletePort, EditError, EnsureDefaultNetwork, Stored},
@@ -22,41 +22,39 @@ use crate::{
 };
 
 impl Api {
-    /// The id of a load balancer, and its port if it has one.
-    async fn vip(&self, project: &str, balancer: &str) -> Result<(Uuid, Option<PortRecord>), EditError> {
+    /// Parses a load balancer's ID and returns it with its VIP port, if any.
+    async fn find_vip(&self, project: &str, balancer: &str) -> Result<(Uuid, Option<PortRecord>), EditError> {
         let id =
             balancer.parse().map_err(|_error| Invalid::new("load_balancer_id", quoted(balancer), "an id"))?;
         match self.editor.object::<PortRecord>(Kind::Port, project, id).await {
             Err(EditError::Missing { .. }) => Ok((id, None)),
-            found => Ok((id, Some(found?.record).filter(|port| port.alias.is_some()))),
+            result => Ok((id, Some(result?.record).filter(|port| port.alias.is_some()))),
         }
     }
 
-    async fn new_vip(
+    async fn create_vip_port(
         &self,
         caller: &Caller,
         id: Uuid,
-        wanted: &v1::CreateVipRequest,
+        request: &v1::CreateVipRequest,
     ) -> Result<PortRecord, Status> {
-        let alias = wanted.alias.parse().ok().filter(|alias| alias_interface(*alias).is_some());
+        let alias = request.alias.parse().ok().filter(|alias| alias_interface(*alias).is_some());
         let alias = alias.ok_or_else(|| {
-            EditError::from(Invalid::new("alias", quoted(&wanted.alias), "an address in 169.254.128.0/19"))
+            EditError::from(Invalid::new("alias", quoted(&request.alias), "an address in 169.254.128.0/19"))
         })?;
-        let address = spec::given_address("address", &wanted.address).map_err(EditError::from)?;
-        let subnet = self.subnet(caller, "", &wanted.subnet).await?;
+        let address = spec::parse_optional_address("address", &request.address).map_err(EditError::from)?;
+        let subnet = self.find_subnet(caller, "", &request.subnet).await?;
         let Stored { record: network, .. } =
-            self.network(caller, "", &subnet.record.network.to_string()).await?;
+            self.find_network(caller, "", &subnet.record.network.to_string()).await?;
         if network.physical.is_some() {
             return Err(Status::not_found(format!(
                 "subnet {} is in a physical network; use an address pool there",
-                wanted.subnet
+                request.subnet
             )));
         }
-        let (port, version) = self
-            .editor
-            .edit(&wanted.project, &caller.author(), &CreateVip { id, subnet: &subnet, address, alias })
-            .await?;
-        self.until_applied(version).await;
+        let change = CreateVip { id, subnet: &subnet, address, alias };
+        let (port, version) = self.editor.edit(&request.project, &caller.author(), &change).await?;
+        self.wait_until_applied(version).await;
         Ok(port)
     }
 }
@@ -70,20 +68,21 @@ impl Hosts for Api {
         request: Request<v1::ProbeOverlayRequest>,
     ) -> Result<Response<v1::ProbeOverlayResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
-        let (Some(node), Some(witness)) = (self.machine.clone(), &self.witness) else {
+        let (Some(node), Some(data_plane)) = (self.local_node.clone(), &self.data_plane) else {
             return Ok(Response::new(v1::ProbeOverlayResponse::default()));
         };
         let host = photon_records::read::<HostRecord>(self.editor.store(), &keys::host(&node))
             .await
             .map_err(EditError::from)?;
-        let own = host.ok_or_else(|| Status::unavailable("this node is not registered yet"))?.1.address;
+        let (_, host) = host.ok_or_else(|| Status::unavailable("this node is not registered yet"))?;
+        let local_address = host.address;
         let peers: Vec<_> =
-            witness.plans.borrow().machines.iter().copied().filter(|peer| *peer != own).collect();
-        let heard = probe::exchange(&node, own, &peers, witness.vxlan_port).await?;
+            data_plane.plans.borrow().peers.iter().copied().filter(|peer| *peer != local_address).collect();
+        let received = probe::exchange(&node, local_address, &peers, data_plane.vxlan_port).await?;
         Ok(Response::new(v1::ProbeOverlayResponse {
             node,
-            is_listening: heard.is_some(),
-            heard: heard.into_iter().flatten().collect(),
+            is_listening: received.is_some(),
+            heard: received.into_iter().flatten().collect(),
         }))
     }
 
@@ -100,8 +99,8 @@ impl Hosts for Api {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
         // `photon up` calls this in a new cloud, whose load balancers may come before any network.
         self.editor.edit(caller.project(), &caller.author(), &CloseNewCloud).await?;
-        let value = encode(&DefaultsRecord { default_networks: request.get_ref().default_networks })
-            .map_err(EditError::from)?;
+        let defaults = DefaultsRecord { default_networks: request.get_ref().default_networks };
+        let value = encode(&defaults).map_err(EditError::from)?;
         let writes = vec![Write::Put { key: keys::DEFAULTS.to_owned(), value }];
         self.editor.store().commit(Commit { writes, ..Commit::default() }).await.map_err(EditError::from)?;
         Ok(Response::new(request.into_inner()))
@@ -116,8 +115,8 @@ impl Hosts for Api {
         if !self.editor.defaults().await.map_err(EditError::from)?.default_networks {
             return Err(Status::failed_precondition("this cloud has no default networks"));
         }
-        // The rule comes first: nobody asks again once the network is there.
-        let Place { project, id: group } =
+        // Add the rule first: once the network exists, callers do not repeat this request.
+        let ResourceRef { project, id: group } =
             self.find_group(&caller, &request.get_ref().project, "default").await?;
         self.editor.allow_ssh(&project, &caller.author(), group).await?;
         let (id, _) = self.editor.edit(&project, &caller.author(), &EnsureDefaultNetwork).await?;
@@ -143,22 +142,23 @@ impl Hosts for Api {
     }
 
     async fn create_vip(&self, request: Request<v1::CreateVipRequest>) -> Result<Response<v1::Vip>, Status> {
-        let wanted = request.get_ref();
-        let caller = Caller::admit_balancer(&request, &wanted.project, MemberRole::Editor)?;
-        let port = match self.vip(&wanted.project, &wanted.load_balancer_id).await? {
+        let message = request.get_ref();
+        let caller = Caller::admit_balancer(&request, &message.project, MemberRole::Editor)?;
+        let port = match self.find_vip(&message.project, &message.load_balancer_id).await? {
             (_, Some(port)) => port,
-            (id, None) => self.new_vip(&caller, id, wanted).await?,
+            (id, None) => self.create_vip_port(&caller, id, message).await?,
         };
-        let (own, alias) = port
+        let (fixed_ip, alias) = port
             .addresses
             .first()
             .zip(port.alias)
             .ok_or_else(|| Status::internal("the port has no address"))?;
-        let (address, alias) = (own.address.to_string(), alias.to_string());
+        let address = fixed_ip.address.to_string();
+        let alias = alias.to_string();
         Ok(Response::new(v1::Vip {
             address,
             alias,
-            subnet_id: own.subnet.to_string(),
+            subnet_id: fixed_ip.subnet.to_string(),
             network_id: port.network.to_string(),
         }))
     }
@@ -169,7 +169,7 @@ impl Hosts for Api {
     ) -> Result<Response<v1::DeleteVipResponse>, Status> {
         let v1::DeleteVipRequest { project, load_balancer_id } = request.get_ref();
         let caller = Caller::admit_balancer(&request, project, MemberRole::Editor)?;
-        if let (id, Some(_port)) = self.vip(project, load_balancer_id).await? {
+        if let (id, Some(_port)) = self.find_vip(project, load_balancer_id).await? {
             self.editor
                 .edit(project, &caller.author(), &DeletePort { id, expected: Version::ABSENT })
                 .await?;

@@ -1,4 +1,4 @@
-//! The machines that are in networks.
+//! The `Machines` gRPC service: lists and removes nodes, and waits for them to apply changes.
 
 use std::{collections::BTreeSet, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
@@ -19,22 +19,22 @@ use crate::{
     editor::EditError,
     metadata::{
         keys,
-        records::{HostRecord, MachineRecord},
+        records::{HostRecord, NodeStatusRecord},
     },
     spec::quoted,
 };
 
 const WAIT_MS_MAX: u32 = 5_000;
 
-/// How long a request may wait.
-fn limit(wait_ms: u32) -> Duration {
+/// Caps a requested wait. 0 selects the maximum.
+fn wait_timeout(wait_ms: u32) -> Duration {
     let wait_ms = if wait_ms == 0 { WAIT_MS_MAX } else { wait_ms.min(WAIT_MS_MAX) };
     Duration::from_millis(wait_ms.into())
 }
 
 impl Api {
-    /// A machine, and where it gets packets.
-    async fn machine(&self, name: String, record: MachineRecord) -> Result<Machine, EditError> {
+    /// Builds a node's API message from its status record and its tunnel address.
+    async fn describe_node(&self, name: String, record: NodeStatusRecord) -> Result<Machine, EditError> {
         let host = read::<HostRecord>(self.editor.store(), &keys::host(&name)).await?;
         let failed: BTreeSet<_> = record.failures.iter().flat_map(|failure| &failure.ports).collect();
         let dropped = record.dropped.into_iter().map(|(reason, count)| DroppedPackets { reason, count });
@@ -42,41 +42,44 @@ impl Api {
             name,
             address: host.map(|(_, host)| host.address.to_string()).unwrap_or_default(),
             version: record.version.0,
-            reported_unix_ms: wire::signed(record.reported_unix_ms),
+            reported_unix_ms: wire::saturating_i64(record.reported_unix_ms),
             ports: record.ports,
             failed_ports: u32::try_from(failed.len()).unwrap_or(u32::MAX),
             dropped_packets: dropped.collect(),
         })
     }
 
-    /// Asks all machines that are behind a version how far they are, until they work by it. They say so before it is in their records. Of one that
-    /// cannot be asked, the record has to do.
-    async fn ask(&self, version: Version) {
-        let Ok(machines) = self.machines.living().await else { return };
-        let behind = machines.into_iter().filter(|(_, record)| record.version < version);
-        join_all(behind.map(|(name, record)| self.ask_one(name, record, version))).await;
+    /// Polls each lagging node directly until it has applied `version`, which is faster than waiting for its
+    /// status record. For an unreachable node, only the record is available.
+    async fn poll_nodes(&self, version: Version) {
+        let Ok(nodes) = self.nodes.living().await else { return };
+        let lagging = nodes.into_iter().filter(|(_, record)| record.version < version);
+        join_all(lagging.map(|(name, record)| self.poll_node(name, record, version))).await;
     }
 
-    async fn ask_one(&self, name: String, record: MachineRecord, version: Version) {
-        if self.machine.as_ref() == Some(&name) {
-            let Some(mut reports) = self.witness.as_ref().map(|witness| witness.reports.clone()) else {
+    async fn poll_node(&self, name: String, record: NodeStatusRecord, version: Version) {
+        if self.local_node.as_ref() == Some(&name) {
+            let Some(mut reports) = self.data_plane.as_ref().map(|data_plane| data_plane.reports.clone())
+            else {
                 return;
             };
             if let Ok(record) = reports.wait_for(|record| record.version >= version).await {
-                self.machines.hear(name, record.clone().stamped(unix_ms()));
+                self.nodes.record_direct_report(name, record.clone().stamped(unix_ms()));
             }
             return;
         }
-        let Some(mut line) = self.peers.line(&record.api) else { return };
-        let turns = Arc::clone(&line.turns);
-        let _turn = turns.lock().await;
+        let Some(mut connection) = self.peers.status_client(&record.api) else { return };
+        let poll_lock = Arc::clone(&connection.poll_lock);
+        let _guard = poll_lock.lock().await;
         loop {
-            let known = record.version.max(self.machines.heard_of(&name));
-            if known >= version {
+            let applied_version = record.version.max(self.nodes.direct_report_version(&name));
+            if applied_version >= version {
                 return;
             }
-            match line.hear(&name, known).await {
-                Some(told) if told.version > known => self.machines.hear(name.clone(), told),
+            match connection.poll_status(&name, applied_version).await {
+                Some(report) if report.version > applied_version => {
+                    self.nodes.record_direct_report(name.clone(), report)
+                }
                 _ => return,
             }
         }
@@ -90,9 +93,9 @@ impl Machines for Api {
         request: Request<ListMachinesRequest>,
     ) -> Result<Response<ListMachinesResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
-        let machines = self.machines.all().await.map_err(EditError::from)?.into_iter();
-        let machines = try_join_all(machines.map(|(name, record)| self.machine(name, record))).await?;
-        Ok(Response::new(ListMachinesResponse { machines }))
+        let nodes = self.nodes.all().await.map_err(EditError::from)?.into_iter();
+        let nodes = try_join_all(nodes.map(|(name, record)| self.describe_node(name, record))).await?;
+        Ok(Response::new(ListMachinesResponse { machines: nodes }))
     }
 
     async fn await_version(
@@ -101,18 +104,18 @@ impl Machines for Api {
     ) -> Result<Response<AwaitVersionResponse>, Status> {
         Caller::admit(&request, Action::Read)?;
         let AwaitVersionRequest { version, wait_ms } = request.into_inner();
-        let asked = async {
-            self.ask(Version(version)).await;
+        let polling = async {
+            self.poll_nodes(Version(version)).await;
             pending::<Infallible>().await
         };
         let progress = tokio::select! {
             biased;
-            progress = self.machines.wait_for(Version(version), limit(wait_ms)) => progress,
-            never = asked => match never {},
+            progress = self.nodes.wait_for(Version(version), wait_timeout(wait_ms)) => progress,
+            never = polling => match never {},
         };
-        let Progress { waiting_for, machines } = progress.map_err(EditError::from)?;
-        let machines = u32::try_from(machines).unwrap_or(u32::MAX);
-        Ok(Response::new(AwaitVersionResponse { waiting_for, machines }))
+        let Progress { waiting_for, machines: nodes } = progress.map_err(EditError::from)?;
+        let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
+        Ok(Response::new(AwaitVersionResponse { waiting_for, machines: nodes }))
     }
 
     async fn hear_machine(
@@ -121,11 +124,11 @@ impl Machines for Api {
     ) -> Result<Response<HearMachineResponse>, Status> {
         Caller::admit_peer(&request)?;
         let HearMachineRequest { version, wait_ms } = request.into_inner();
-        let witness = self.witness.as_ref();
+        let data_plane = self.data_plane.as_ref();
         let missing = || Status::failed_precondition("this process manages no node");
-        let mut reports = witness.ok_or_else(missing)?.reports.clone();
-        let is_later = |record: &MachineRecord| record.version > Version(version);
-        drop(timeout(limit(wait_ms), reports.wait_for(is_later)).await);
+        let mut reports = data_plane.ok_or_else(missing)?.reports.clone();
+        let is_newer = |record: &NodeStatusRecord| record.version > Version(version);
+        drop(timeout(wait_timeout(wait_ms), reports.wait_for(is_newer)).await);
         let record = reports.borrow().clone().stamped(unix_ms());
         let record = encode(&record).map_err(EditError::from)?.into();
         Ok(Response::new(HearMachineResponse { record }))
@@ -137,18 +140,21 @@ impl Machines for Api {
     ) -> Result<Response<RemoveMachineResponse>, Status> {
         Caller::admit_operator(&request, Action::Admin)?;
         let name = request.into_inner().name;
-        let (store, key) = (self.editor.store(), keys::machine(&name));
-        let found = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
-        // One that was stopped in order has left only its address.
-        if found.is_none()
+        let store = self.editor.store();
+        let key = keys::node_status(&name);
+        let status = store.get(&key, Version::ABSENT).await.map_err(EditError::from)?;
+        // A node that shut down cleanly has no status record, only its address.
+        if status.is_none()
             && store.get(&keys::balancers(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
             && store.get(&keys::host(&name), Version::ABSENT).await.map_err(EditError::from)?.is_none()
         {
             return Err(Status::not_found(format!("there is no node {}", quoted(&name))));
         }
-        let mut commit = found.as_ref().map(|found| Commit::delete(&key, found.version)).unwrap_or_default();
-        if found.is_none() || !self.machines.living().await.map_err(EditError::from)?.contains_key(&name) {
-            // Its address may be somebody else's by now. A machine that lives keeps it, since it tells that only when it starts.
+        let mut commit =
+            status.as_ref().map(|status| Commit::delete(&key, status.version)).unwrap_or_default();
+        if status.is_none() || !self.nodes.living().await.map_err(EditError::from)?.contains_key(&name) {
+            // A dead node's address may have been reassigned. A live node keeps these records, because it
+            // publishes its address only at startup.
             commit.writes.push(Write::Delete { key: keys::host(&name) });
             commit.writes.push(Write::Delete { key: keys::balancers(&name) });
         }
@@ -158,8 +164,8 @@ impl Machines for Api {
             Err(StoreError::Conflict(_)) => Err(Status::failed_precondition(format!(
                 "node {name} is still up: it has just reported its status"
             ))),
-            removed => {
-                removed.map_err(EditError::from)?;
+            result => {
+                result.map_err(EditError::from)?;
                 Ok(Response::new(RemoveMachineResponse {}))
             }
         }

@@ -1,6 +1,7 @@
-//! Finds how nodes reach a port or an address in a subnet, for load balancers and tunnels.
+//! Resolves how nodes reach a port or an address in a subnet, for load balancers and tunnels.
 //!
-//! All projects' load balancers send from the same addresses. So in a shared network, a project reaches only its own ports this way.
+//! All projects' load balancers use the same source addresses, so in a shared network a project may target
+//! only its own ports.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -10,7 +11,7 @@ use prismnet_proto::v1::{MemberQuery, ResolvedMember};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, explanations::traffic};
+use super::{Api, Caller, ResourceRef, explanations::parse_traffic};
 use crate::{
     access::Access,
     editor::{AttachHosts, EditError, Stored},
@@ -20,17 +21,17 @@ use crate::{
     },
     plan::hosts,
     spec,
-    why::{End, Outcome, Question, TenantView, Traffic},
+    why::{Outcome, QueryEndpoint, ReachabilityQuery, TenantView, Traffic},
 };
 
 const QUERIES_MAX: usize = 1_000;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Api {
-    /// Gives the nodes a moment to apply a change.
-    pub(super) async fn until_applied(&self, version: Version) {
-        // A node that is late fails its first health checks, and nothing else.
-        drop(self.machines.wait_for(version, APPLY_TIMEOUT).await);
+    /// Waits up to [`APPLY_TIMEOUT`] for the nodes to apply a change.
+    pub(super) async fn wait_until_applied(&self, version: Version) {
+        // A timeout is harmless: a lagging node only fails its first health checks.
+        drop(self.nodes.wait_for(version, APPLY_TIMEOUT).await);
     }
 
     pub(super) async fn resolve_all(
@@ -38,9 +39,9 @@ impl Api {
         caller: &Caller,
         queries: &[MemberQuery],
     ) -> Result<Vec<ResolvedMember>, Status> {
-        spec::at_most("members", queries, QUERIES_MAX).map_err(EditError::from)?;
-        let sight = match queries.iter().any(|query| query.protocol != 0) {
-            true => Some(self.sight(caller, caller.project().to_owned()).await?),
+        spec::ensure_max_len("members", queries, QUERIES_MAX).map_err(EditError::from)?;
+        let view = match queries.iter().any(|query| query.protocol != 0) {
+            true => Some(self.tenant_view(caller, caller.project().to_owned()).await?),
             false => None,
         };
         let mut access = Access::default();
@@ -54,13 +55,18 @@ impl Api {
         let mut members = Vec::new();
         for query in queries {
             members.push(match self.resolve(caller, query, &access).await {
-                Ok(member) => match sight.as_ref().zip(traffic(query.protocol, query.protocol_port).ok()) {
-                    Some((sight, traffic)) => ResolvedMember {
-                        blocked_by: self.blocker(sight, &member, traffic).await?.unwrap_or_default(),
-                        ..member
-                    },
-                    None => member,
-                },
+                Ok(member) => {
+                    match view.as_ref().zip(parse_traffic(query.protocol, query.protocol_port).ok()) {
+                        Some((view, traffic)) => ResolvedMember {
+                            blocked_by: self
+                                .blocking_reason(view, &member, traffic)
+                                .await?
+                                .unwrap_or_default(),
+                            ..member
+                        },
+                        None => member,
+                    }
+                }
                 Err(status) if matches!(status.code(), Code::NotFound | Code::InvalidArgument) => {
                     ResolvedMember {
                         error: status.message().to_owned(),
@@ -81,19 +87,14 @@ impl Api {
         access: &Access,
     ) -> Result<ResolvedMember, Status> {
         if !query.port.is_empty() {
-            return self
-                .resolve_port(
-                    &self.find(caller, "", Kind::Port, &query.port).await?,
-                    caller,
-                    query.address.parse().ok(),
-                )
-                .await;
+            let port_ref = self.find(caller, "", Kind::Port, &query.port).await?;
+            return self.resolve_port(&port_ref, caller, query.address.parse().ok()).await;
         }
-        let address = spec::address("address", &query.address).map_err(EditError::from)?;
+        let address = spec::parse_address("address", &query.address).map_err(EditError::from)?;
         if query.subnet.is_empty() {
-            return self.resolve_outside(caller, address, access).await;
+            return self.resolve_external(caller, address, access).await;
         }
-        let subnet = self.subnet(caller, "", &query.subnet).await?;
+        let subnet = self.find_subnet(caller, "", &query.subnet).await?;
         if !subnet.record.cidr.contains(&address) {
             return Err(Status::not_found(format!(
                 "{address} is not in subnet {}, which is {}",
@@ -101,38 +102,43 @@ impl Api {
             )));
         }
         let network: Stored<NetworkRecord> =
-            self.anywhere(Kind::Network, &subnet.project, subnet.record.network).await?;
+            self.get_from_any_project(Kind::Network, &subnet.project, subnet.record.network).await?;
         if network.record.physical.is_some() {
-            return self.resolve_outside(caller, address, &Access::default()).await;
+            return self.resolve_external(caller, address, &Access::default()).await;
         }
         if !network.record.is_open() {
-            return self.attached(caller, &network, subnet.id, address).await;
+            return self.resolve_in_overlay(caller, &network, subnet.id, address).await;
         }
-        let own = self.holder(subnet.id, address).await?.filter(|owner| caller.sees(&owner.project));
-        let OwnerRecord { project, id } = own.ok_or_else(|| {
+        let visible_owner =
+            self.address_owner(subnet.id, address).await?.filter(|owner| caller.sees(&owner.project));
+        let OwnerRecord { project, id } = visible_owner.ok_or_else(|| {
             Status::invalid_argument(format!("no port of the project has {address} in that shared network"))
         })?;
-        self.resolve_port(&Place { project, id }, caller, Some(address)).await
+        self.resolve_port(&ResourceRef { project, id }, caller, Some(address)).await
     }
 
-    /// A port at the `preferred` address if it has that, or else at its first one.
+    /// Resolves a port to its `preferred` address if it has it, and otherwise to its first address, IPv4
+    /// before IPv6.
     pub(super) async fn resolve_port(
         &self,
-        place: &Place,
+        port_ref: &ResourceRef,
         caller: &Caller,
         preferred: Option<IpAddr>,
     ) -> Result<ResolvedMember, Status> {
-        let port = self.editor.object::<PortRecord>(Kind::Port, &place.project, place.id).await?.record;
-        let own =
-            port.addresses.iter().min_by_key(|own| (Some(own.address) != preferred, own.address.is_ipv6()));
-        let own = own.ok_or_else(|| Status::invalid_argument("the port has no address"))?;
-        let network = self.anywhere(Kind::Network, &place.project, port.network).await?;
-        let found = self.attached(caller, &network, own.subnet, own.address).await?;
-        Ok(ResolvedMember { port_id: place.id.to_string(), name: port.name, ..found })
+        let port = self.editor.object::<PortRecord>(Kind::Port, &port_ref.project, port_ref.id).await?.record;
+        let fixed_ip = port
+            .addresses
+            .iter()
+            .min_by_key(|fixed_ip| (Some(fixed_ip.address) != preferred, fixed_ip.address.is_ipv6()));
+        let fixed_ip = fixed_ip.ok_or_else(|| Status::invalid_argument("the port has no address"))?;
+        let network = self.get_from_any_project(Kind::Network, &port_ref.project, port.network).await?;
+        let member = self.resolve_in_overlay(caller, &network, fixed_ip.subnet, fixed_ip.address).await?;
+        Ok(ResolvedMember { port_id: port_ref.id.to_string(), name: port.name, ..member })
     }
 
-    /// An address that the nodes reach by their own routes, unless another project has it on the LAN.
-    async fn resolve_outside(
+    /// Resolves an address that the nodes reach by their own routes. Rejects it if it is closed, or if
+    /// another project owns it on a physical network.
+    async fn resolve_external(
         &self,
         caller: &Caller,
         address: IpAddr,
@@ -141,8 +147,8 @@ impl Api {
         let mut is_allowed =
             !access.is_closed(address, true) || access.allows(caller.project(), address, None);
         for network in self.editor.physical_networks().await.map_err(EditError::from)? {
-            for subnet in self.editor.of_network(network).await.map_err(EditError::from)? {
-                let Some(owner) = self.holder(subnet, address).await? else { continue };
+            for subnet in self.editor.subnet_ids(network).await.map_err(EditError::from)? {
+                let Some(owner) = self.address_owner(subnet, address).await? else { continue };
                 // The project's own external address, which a node may reach by another interface.
                 is_allowed |= !access.is_closed(address, false);
                 if !caller.sees(&owner.project) {
@@ -159,11 +165,13 @@ impl Api {
         Ok(ResolvedMember { address: address.to_string(), ..ResolvedMember::default() })
     }
 
-    async fn holder(&self, subnet: Uuid, address: IpAddr) -> Result<Option<OwnerRecord>, EditError> {
-        Ok(read(self.editor.store(), &keys::address(subnet, address)).await?.map(|(_, owner)| owner))
+    async fn address_owner(&self, subnet: Uuid, address: IpAddr) -> Result<Option<OwnerRecord>, EditError> {
+        let entry = read(self.editor.store(), &keys::address(subnet, address)).await?;
+        Ok(entry.map(|(_, owner)| owner))
     }
 
-    async fn attached(
+    /// Resolves an address in an overlay network, first attaching the hosts to the network if needed.
+    async fn resolve_in_overlay(
         &self,
         caller: &Caller,
         network: &Stored<NetworkRecord>,
@@ -178,35 +186,42 @@ impl Api {
         if !network.record.has_hosts {
             let ((), version) =
                 self.editor.edit(&network.project, &caller.author(), &AttachHosts(network.id)).await?;
-            self.until_applied(version).await;
+            self.wait_until_applied(version).await;
         }
-        let (address, subnet_id) = (address.to_string(), subnet.to_string());
+        let address = address.to_string();
+        let subnet_id = subnet.to_string();
         Ok(ResolvedMember {
             address,
             subnet_id,
-            interface: hosts::interface(network.record.vni),
+            interface: hosts::interface_index(network.record.vni),
             ..ResolvedMember::default()
         })
     }
 
-    /// What stops traffic from the nodes to a member, and the command that changes it.
-    pub(super) async fn blocker(
+    /// If traffic from the nodes to a member is blocked, returns the cause and the command that fixes it.
+    pub(super) async fn blocking_reason(
         &self,
-        sight: &TenantView,
+        view: &TenantView,
         member: &ResolvedMember,
         traffic: Traffic,
     ) -> Result<Option<String>, EditError> {
         let Some((subnet, address)) = member.subnet_id.parse().ok().zip(member.address.parse().ok()) else {
             return Ok(None);
         };
-        let Some(owner) = self.holder(subnet, address).await? else { return Ok(None) };
-        let told = sight.why(&Question { from: End::Host, to: End::Port(owner.id), traffic }).ok();
-        Ok(told.filter(|told| told.outcome == Outcome::Stopped).and_then(|told| {
-            let why = &told.steps.last()?.message;
-            Some(if told.remedy.is_empty() {
-                why.clone()
+        let Some(owner) = self.address_owner(subnet, address).await? else { return Ok(None) };
+        let diagnosis = view
+            .diagnose(&ReachabilityQuery {
+                from: QueryEndpoint::Host,
+                to: QueryEndpoint::Port(owner.id),
+                traffic,
+            })
+            .ok();
+        Ok(diagnosis.filter(|diagnosis| diagnosis.outcome == Outcome::Stopped).and_then(|diagnosis| {
+            let cause = &diagnosis.steps.last()?.message;
+            Some(if diagnosis.remedy.is_empty() {
+                cause.clone()
             } else {
-                format!("{why}; to change that: photon net {}", told.remedy.join(" "))
+                format!("{cause}; to change that: photon net {}", diagnosis.remedy.join(" "))
             })
         }))
     }

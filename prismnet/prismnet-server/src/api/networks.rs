@@ -1,4 +1,4 @@
-//! Networks.
+//! The `Networks` gRPC service.
 
 use futures::future::try_join_all;
 use metadata_store::Version;
@@ -11,11 +11,11 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateNetwork, DeleteNetwork, EditError, Stored, UpdateNetwork},
     metadata::{keys::Kind, records::NetworkRecord},
-    spec::at_most,
+    spec::ensure_max_len,
 };
 
 const ALLOWED_PROJECTS_MAX: usize = 1_000;
@@ -23,10 +23,10 @@ const ALLOWED_PROJECTS_MAX: usize = 1_000;
 impl Api {
     /// Authorizes a list of allowed projects, and replaces their names with IDs.
     async fn network_spec(&self, caller: &Caller, spec: Option<NetworkSpec>) -> Result<NetworkSpec, Status> {
-        let mut spec = given(spec)?;
+        let mut spec = require_spec(spec)?;
         let Some(projects) = &mut spec.allowed_projects else { return Ok(spec) };
         caller.require(Action::Admin, &Resource::Cluster)?;
-        at_most("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
+        ensure_max_len("allowed_projects", &projects.texts, ALLOWED_PROJECTS_MAX).map_err(EditError::from)?;
         if projects.texts != ["*"] {
             self.isolation.require("a list of allowed projects").await?;
             for project in &mut projects.texts {
@@ -36,9 +36,13 @@ impl Api {
         Ok(spec)
     }
 
-    /// A network as a caller sees it, with its subnets.
-    async fn shown(&self, caller: &Caller, stored: Stored<NetworkRecord>) -> Result<Network, EditError> {
-        let subnets = self.editor.of_network(stored.id).await?;
+    /// Builds a network's API message for this caller, including its subnet IDs.
+    async fn describe_network(
+        &self,
+        caller: &Caller,
+        stored: Stored<NetworkRecord>,
+    ) -> Result<Network, EditError> {
+        let subnets = self.editor.subnet_ids(stored.id).await?;
         Ok(wire::network(stored, &subnets, caller.is_operator()))
     }
 }
@@ -63,8 +67,8 @@ impl Networks for Api {
     async fn get_network(&self, request: Request<GetNetworkRequest>) -> Result<Response<Network>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetNetworkRequest { project, network } = request.into_inner();
-        let stored = self.network(&caller, &project, &network).await?;
-        Ok(Response::new(self.shown(&caller, stored).await?))
+        let stored = self.find_network(&caller, &project, &network).await?;
+        Ok(Response::new(self.describe_network(&caller, stored).await?))
     }
 
     async fn list_networks(
@@ -74,8 +78,9 @@ impl Networks for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListNetworksRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let Listed { items, next_page_token } = self.list_open_networks(&caller, &project, page).await?;
-        let networks = try_join_all(items.into_iter().map(|stored| self.shown(&caller, stored))).await?;
+        let Listed { items, next_page_token } = self.list_visible_networks(&caller, &project, page).await?;
+        let networks =
+            try_join_all(items.into_iter().map(|stored| self.describe_network(&caller, stored))).await?;
         Ok(Response::new(ListNetworksResponse { networks, next_page_token }))
     }
 
@@ -85,11 +90,11 @@ impl Networks for Api {
     ) -> Result<Response<Network>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateNetworkRequest { project, network, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
         let spec = self.network_spec(&caller, spec).await?;
         let change = UpdateNetwork { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(self.shown(&caller, Stored { project, id, version, record }).await?))
+        Ok(Response::new(self.describe_network(&caller, Stored { project, id, version, record }).await?))
     }
 
     async fn delete_network(
@@ -98,7 +103,7 @@ impl Networks for Api {
     ) -> Result<Response<DeleteNetworkResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteNetworkRequest { project, network, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Network, &network).await?;
         self.ensure_no_members(Kind::Network, &project, id).await?;
         let change = DeleteNetwork { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;

@@ -1,12 +1,13 @@
-//! Neutron's v2.0 REST API, so that `openstack network`, Terraform, gophercloud and others work with PrismNET unchanged.
+//! Neutron's v2.0 REST API, so that `openstack network`, Terraform, gophercloud and others work with PrismNET
+//! unchanged.
 //!
-//! It is a translation: each request becomes calls of the gRPC API, in the name of whoever has sent it, and goes the same way. So no rule stands
-//! twice. [`resource`] has what is the same for all kinds of things. How one kind is read and shown is in a module that is called like it.
+//! Each request is translated into gRPC API calls on behalf of its sender, so no rule is implemented twice.
+//! [`resource_name`] has the generic handlers. Each resource type has a module that parses and renders it.
 //!
-//! # What is different
-//! - A machine is one agent, which does what Neutron has several for.
-//! - Routers are on all machines, and networks in one zone.
-//! - What an extension of Neutron's has that is not there, is refused, and the extension is not listed in `documents`.
+//! # Differences from Neutron
+//! - Each node appears as one agent, which covers the roles of Neutron's several agents.
+//! - Routers are always distributed, and there is one availability zone.
+//! - Unsupported extensions are not listed in `documents`, and their attributes are rejected.
 
 mod address_groups;
 mod documents;
@@ -39,25 +40,27 @@ use prismnet_proto::v1::{self, AddressGroup, FloatingIp, Network, Port, Rule, Se
 use self::resource::Resource;
 use super::Api;
 
-/// What clients find in the catalogue.
-pub(crate) const OFFERS: [Offer; 1] = [Offer { kind: "network", path: "/network", version: Some("v2.0") }];
+/// The entries for Keystone's service catalogue.
+pub(crate) const CATALOG_ENTRIES: [Offer; 1] =
+    [Offer { kind: "network", path: "/network", version: Some("v2.0") }];
 
-/// Neutron's API is below each of these: with the catalogue's path, and for who is told the port alone.
-const BASES: [&str; 2] = ["/network/v2.0", "/v2.0"];
+/// The API's path prefixes: the one in the catalogue, and one for clients configured with only a host and
+/// port.
+const BASE_PATHS: [&str; 2] = ["/network/v2.0", "/v2.0"];
 
-/// All kinds of things, by what one is called, and several.
-const ALL: [(&str, &str); 8] = [
-    (Network::ONE, Network::ALL),
-    (Subnet::ONE, Subnet::ALL),
-    (Port::ONE, Port::ALL),
-    (SecurityGroup::ONE, SecurityGroup::ALL),
-    (Rule::ONE, Rule::ALL),
-    (AddressGroup::ONE, AddressGroup::ALL),
-    (v1::Router::ONE, v1::Router::ALL),
-    (FloatingIp::ONE, FloatingIp::ALL),
+/// The singular and plural name of each resource type.
+const RESOURCE_NAMES: [(&str, &str); 8] = [
+    (Network::SINGULAR, Network::PLURAL),
+    (Subnet::SINGULAR, Subnet::PLURAL),
+    (Port::SINGULAR, Port::PLURAL),
+    (SecurityGroup::SINGULAR, SecurityGroup::PLURAL),
+    (Rule::SINGULAR, Rule::PLURAL),
+    (AddressGroup::SINGULAR, AddressGroup::PLURAL),
+    (v1::Router::SINGULAR, v1::Router::PLURAL),
+    (FloatingIp::SINGULAR, FloatingIp::PLURAL),
 ];
 
-/// What the paths are answered from.
+/// The state shared by the Neutron handlers.
 #[derive(Debug, Clone)]
 pub(crate) struct Neutron {
     api: Api,
@@ -72,69 +75,68 @@ impl Neutron {
         Self { api, keystone, requests: Default::default() }
     }
 
-    /// All that is answered on the port.
+    /// Returns all routes of the Neutron listener, including Keystone's.
     pub(crate) fn routes(self) -> Router {
         let keystone = self.keystone.routes();
-        let routes: Router<Self> = BASES.iter().fold(Router::new(), |routes, base| routes.merge(below(base)));
+        let routes: Router<Self> =
+            BASE_PATHS.iter().fold(Router::new(), |routes, base| routes.merge(routes_under(base)));
         routes
             .route("/network", get(documents::versions))
             .route("/network/", get(documents::versions))
-            .fallback(documents::nothing)
+            .fallback(documents::not_found)
             .with_state(self)
             .merge(keystone)
     }
 }
 
-/// Neutron's paths below a base.
-fn below(base: &str) -> Router<Neutron> {
-    let at = |path: &str| format!("{base}/{path}");
+fn routes_under(base: &str) -> Router<Neutron> {
+    let full_path = |path: &str| format!("{base}/{path}");
     Router::new()
         .route(base, get(documents::version))
-        .route(&at(""), get(documents::version))
-        .merge(tagged::<Network>(base))
-        .merge(tagged::<Subnet>(base))
-        .merge(tagged::<Port>(base))
-        .merge(tagged::<SecurityGroup>(base))
-        .merge(tagged::<v1::Router>(base))
-        .merge(tagged::<FloatingIp>(base))
-        .merge(of::<Rule>(base))
-        .merge(of::<AddressGroup>(base))
-        .route(&at("address-groups/{id}/add_addresses"), put(address_groups::add))
-        .route(&at("address-groups/{id}/remove_addresses"), put(address_groups::remove))
-        .route(&at("routers/{id}/add_router_interface"), put(routers::connect))
-        .route(&at("routers/{id}/remove_router_interface"), put(routers::disconnect))
-        .route(&at("routers/{id}/add_extraroutes"), put(routers::route))
-        .route(&at("routers/{id}/remove_extraroutes"), put(routers::unroute))
-        .route(&at("quotas"), get(quotas::list))
-        .route(&at("quotas/{project}"), get(quotas::show).put(quotas::update).delete(quotas::reset))
-        .route(&at("quotas/{project}/default"), get(quotas::default))
-        .route(&at("quotas/{project}/details"), get(quotas::details))
-        // As clients of today still write it.
-        .route(&at("quotas/{project}/details.json"), get(quotas::details))
-        .route(&at("extensions"), get(documents::extensions))
-        .route(&at("extensions/{alias}"), get(documents::one_extension))
-        .route(&at("agents"), get(machines::list))
-        .route(&at("agents/{id}"), get(machines::show).delete(machines::delete))
-        .route(&at("availability_zones"), get(machines::zones))
+        .route(&full_path(""), get(documents::version))
+        .merge(crud_and_tag_routes::<Network>(base))
+        .merge(crud_and_tag_routes::<Subnet>(base))
+        .merge(crud_and_tag_routes::<Port>(base))
+        .merge(crud_and_tag_routes::<SecurityGroup>(base))
+        .merge(crud_and_tag_routes::<v1::Router>(base))
+        .merge(crud_and_tag_routes::<FloatingIp>(base))
+        .merge(crud_routes::<Rule>(base))
+        .merge(crud_routes::<AddressGroup>(base))
+        .route(&full_path("address-groups/{id}/add_addresses"), put(address_groups::add))
+        .route(&full_path("address-groups/{id}/remove_addresses"), put(address_groups::remove))
+        .route(&full_path("routers/{id}/add_router_interface"), put(routers::add_interface))
+        .route(&full_path("routers/{id}/remove_router_interface"), put(routers::remove_interface))
+        .route(&full_path("routers/{id}/add_extraroutes"), put(routers::add_extra_routes))
+        .route(&full_path("routers/{id}/remove_extraroutes"), put(routers::remove_extra_routes))
+        .route(&full_path("quotas"), get(quotas::list))
+        .route(&full_path("quotas/{project}"), get(quotas::show).put(quotas::update).delete(quotas::reset))
+        .route(&full_path("quotas/{project}/default"), get(quotas::default))
+        .route(&full_path("quotas/{project}/details"), get(quotas::details))
+        // Current clients still use the `.json` suffix here.
+        .route(&full_path("quotas/{project}/details.json"), get(quotas::details))
+        .route(&full_path("extensions"), get(documents::extensions))
+        .route(&full_path("extensions/{alias}"), get(documents::show_extension))
+        .route(&full_path("agents"), get(machines::list))
+        .route(&full_path("agents/{id}"), get(machines::show).delete(machines::delete))
+        .route(&full_path("availability_zones"), get(machines::zones))
 }
 
-/// Where a kind of things is. Paths have hyphens where documents have underscores.
-fn path<R: Resource>(base: &str) -> String {
-    format!("{base}/{}", R::ALL.replace('_', "-"))
+/// Returns a collection's path. Paths use hyphens where JSON keys use underscores.
+fn collection_path<R: Resource>(base: &str) -> String {
+    format!("{base}/{}", R::PLURAL.replace('_', "-"))
 }
 
-fn of<R: Resource>(base: &str) -> Router<Neutron> {
-    let all = path::<R>(base);
-    Router::new().route(&all, get(resource::list::<R>).post(resource::create::<R>)).route(
-        &format!("{all}/{{id}}"),
+fn crud_routes<R: Resource>(base: &str) -> Router<Neutron> {
+    let collection = collection_path::<R>(base);
+    Router::new().route(&collection, get(resource::list::<R>).post(resource::create::<R>)).route(
+        &format!("{collection}/{{id}}"),
         get(resource::show::<R>).put(resource::update::<R>).delete(resource::delete::<R>),
     )
 }
 
-/// A kind of things that can have tags.
-fn tagged<R: Resource>(base: &str) -> Router<Neutron> {
-    let tags = format!("{}/{{id}}/tags", path::<R>(base));
-    of::<R>(base)
+fn crud_and_tag_routes<R: Resource>(base: &str) -> Router<Neutron> {
+    let tags = format!("{}/{{id}}/tags", collection_path::<R>(base));
+    crud_routes::<R>(base)
         .route(&tags, get(tags::list::<R>).put(tags::replace::<R>).delete(tags::clear::<R>))
         .route(&format!("{tags}/{{tag}}"), get(tags::show::<R>).put(tags::add::<R>).delete(tags::remove::<R>))
 }

@@ -1,7 +1,7 @@
-//! Asks the processes of other machines: how far they are with changes, and what has become of packets there.
+//! Clients for the PrismNET processes on other nodes.
 //!
-//! How far they are, they tell each other by their certificates. Of packets, they are asked as whoever has asked this one, and decide themselves what
-//! that person may know.
+//! Status polls authenticate with this process's certificate. Traces and flow log queries forward the
+//! original caller's token, so that each node authorizes that caller itself.
 
 use std::{
     collections::HashMap,
@@ -17,33 +17,33 @@ use photon_runtime::{
 use prismnet_proto::v1::{
     HearMachineRequest, explanations_client::ExplanationsClient, machines_client::MachinesClient,
 };
-use tokio::{sync::Mutex as Turns, time::timeout};
+use tokio::{sync::Mutex as AsyncMutex, time::timeout};
 use tonic::{Request, service::interceptor::InterceptedService, transport::Channel};
 
-use crate::metadata::{keys, records::MachineRecord};
+use crate::metadata::{keys, records::NodeStatusRecord};
 
-/// A machine that is away keeps nobody waiting for longer.
-const ANSWER_AT_MOST: Duration = Duration::from_secs(3);
+/// Bounds the delay that an unreachable node can cause.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What all machines are asked with. Clones share connections.
+/// Creates clients for other nodes. Clones share connections.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peers {
     ca_pem: Option<Vec<u8>>,
-    /// Without a certificate of its own, this process is nobody to the others.
-    own: Option<ClientTls>,
-    /// Connections by which machines tell how far they are, by the URLs of their APIs.
-    lines: Arc<Mutex<HashMap<String, Line>>>,
+    /// This process's client certificate. Without one, it cannot poll other nodes.
+    identity: Option<ClientTls>,
+    /// Status clients by API URL.
+    status_clients: Arc<Mutex<HashMap<String, StatusClient>>>,
 }
 
-/// The connection to a machine that tells how far it is.
+/// A connection for polling one node's status.
 #[derive(Debug, Clone)]
-pub(super) struct Line {
+pub(super) struct StatusClient {
     client: MachinesClient<Channel>,
-    /// Of all who wait for the machine, one asks, and the others hear it as well.
-    pub(super) turns: Arc<Turns<()>>,
+    /// Lets one waiter at a time poll the node. The other waiters reuse its result.
+    pub(super) poll_lock: Arc<AsyncMutex<()>>,
 }
 
-/// The API of another machine.
+/// A client for another node's traces and flow logs.
 pub(super) type Peer = ExplanationsClient<InterceptedService<Channel, BearerToken>>;
 
 impl Peers {
@@ -51,52 +51,54 @@ impl Peers {
         let tls = context.tls.as_ref();
         Self {
             ca_pem: tls.map(|tls| tls.ca_pem().to_vec()),
-            own: tls.map(|tls| tls.client()),
-            lines: Arc::default(),
+            identity: tls.map(|tls| tls.client()),
+            status_clients: Arc::default(),
         }
     }
 
-    /// The machine whose API is at a URL; `None`: this process cannot ask it how far it is.
-    pub(super) fn line(&self, api: &str) -> Option<Line> {
-        let own = self.own.as_ref()?;
-        let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(line) = lines.get(api) {
-            return Some(line.clone());
+    /// Returns the shared status client for the API at this URL, or `None` if the URL is invalid or this
+    /// process has no certificate.
+    pub(super) fn status_client(&self, api: &str) -> Option<StatusClient> {
+        let identity = self.identity.as_ref()?;
+        let mut clients = self.status_clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(client) = clients.get(api) {
+            return Some(client.clone());
         }
-        let channel = own.endpoint(api).ok()?.connect_timeout(ANSWER_AT_MOST).connect_lazy();
-        let line = Line { client: MachinesClient::new(channel), turns: Arc::default() };
-        lines.insert(api.to_owned(), line.clone());
-        Some(line)
+        let channel = identity.endpoint(api).ok()?.connect_timeout(PEER_TIMEOUT).connect_lazy();
+        let client = StatusClient { client: MachinesClient::new(channel), poll_lock: Arc::default() };
+        clients.insert(api.to_owned(), client.clone());
+        Some(client)
     }
 
-    /// The process at a URL, which nobody calls yet.
-    ///
-    /// # Errors
-    /// Nobody can call it.
-    pub(super) fn at(&self, api: &str, token: Option<Token>) -> Result<Peer, ClientError> {
+    /// Returns a client for the API at this URL, which connects on first use.
+    pub(super) fn connect_lazy(&self, api: &str, token: Option<Token>) -> Result<Peer, ClientError> {
         let tls = ClientTls { ca_pem: self.ca_pem.clone(), identity_pem: None, token };
-        let endpoint = tls.endpoint(api)?.connect_timeout(ANSWER_AT_MOST).timeout(ANSWER_AT_MOST);
+        let endpoint = tls.endpoint(api)?.connect_timeout(PEER_TIMEOUT).timeout(PEER_TIMEOUT);
         Ok(ExplanationsClient::with_interceptor(endpoint.connect_lazy(), tls.bearer()))
     }
 }
 
-impl Line {
-    /// How a machine is as soon as it works by a later change than that which is `known`; `None`: it does not say so now.
-    pub(super) async fn hear(&mut self, machine: &str, known: Version) -> Option<MachineRecord> {
-        let wait_ms = u32::try_from(ANSWER_AT_MOST.as_millis()).unwrap_or_default();
-        let request = HearMachineRequest { version: known.0, wait_ms };
-        // It may be gone without a word.
-        let answered = timeout(2 * ANSWER_AT_MOST, self.client.hear_machine(request)).await.ok()?;
-        let heard = answered.inspect_err(|status| {
+impl StatusClient {
+    /// Long-polls the node for a status newer than `known_version`. Returns `None` if the call fails or times
+    /// out.
+    pub(super) async fn poll_status(
+        &mut self,
+        node: &str,
+        known_version: Version,
+    ) -> Option<NodeStatusRecord> {
+        let wait_ms = u32::try_from(PEER_TIMEOUT.as_millis()).unwrap_or_default();
+        let request = HearMachineRequest { version: known_version.0, wait_ms };
+        // The node may have died without closing the connection.
+        let result = timeout(2 * PEER_TIMEOUT, self.client.hear_machine(request)).await.ok()?;
+        let response = result.inspect_err(|status| {
             let error = status.message();
-            tracing::debug!(error, machine, "a machine does not say how far it is; its record will");
+            tracing::debug!(error, machine = node, "a machine does not say how far it is; its record will");
         });
-        decode(&keys::machine(machine), &heard.ok()?.into_inner().record).ok()
+        decode(&keys::node_status(node), &response.ok()?.into_inner().record).ok()
     }
 }
 
-/// The token of whoever calls, if they have one.
-pub(super) fn token<T>(request: &Request<T>) -> Option<Token> {
+pub(super) fn bearer_token<T>(request: &Request<T>) -> Option<Token> {
     let credential = request.metadata().get("authorization")?.to_str().ok()?;
     let (scheme, token) = credential.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.parse().ok()).flatten()

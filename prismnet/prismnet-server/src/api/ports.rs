@@ -1,4 +1,4 @@
-//! Ports: who is in a network, and where they are plugged in.
+//! The `Ports` gRPC service: ports, their bindings and their status.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -10,7 +10,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreatePort, DeletePort, EditError, PlugPort, Stored, UpdatePort},
     metadata::{
@@ -18,23 +18,24 @@ use crate::{
         records::{BindingRecord, PortRecord},
     },
     spec::{self, Invalid, quoted},
-    status::{PortHealth, Subject},
+    status::{PortHealth, PortStatusInput},
 };
 
 impl Api {
     async fn port_spec(&self, spec: Option<PortSpec>) -> Result<PortSpec, Status> {
-        let spec = given(spec)?;
+        let spec = require_spec(spec)?;
         if spec.bandwidth_mbps() > 0 {
             self.isolation.require("a bandwidth limit").await?;
         }
         Ok(spec)
     }
 
-    /// Where a port is to be plugged in. Nobody would notice that there is no such machine.
-    async fn binding(&self, wanted: &Binding) -> Result<BindingRecord, EditError> {
-        let record = spec::binding(wanted, self.machine.as_deref())?;
-        if self.machine.as_ref() != Some(&record.machine)
-            && !self.machines.all().await?.contains_key(&record.machine)
+    /// Validates a binding, including that its node exists. A binding to an unknown node would otherwise fail
+    /// silently.
+    async fn validate_binding(&self, requested: &Binding) -> Result<BindingRecord, EditError> {
+        let record = spec::binding(requested, self.local_node.as_deref())?;
+        if self.local_node.as_ref() != Some(&record.machine)
+            && !self.nodes.all().await?.contains_key(&record.machine)
         {
             let accepted = "a node that runs PrismNET; see photon net machine list";
             return Err(Invalid::new("machine", quoted(&record.machine), accepted).into());
@@ -42,18 +43,18 @@ impl Api {
         Ok(record)
     }
 
-    /// Plugs a port in, or takes it out of where it is.
-    async fn plug(
+    /// Sets a port's binding, or clears it with `None`.
+    async fn set_binding(
         &self,
         caller: &Caller,
         (project, port): (&str, &str),
         binding: Option<BindingRecord>,
     ) -> Result<Response<Port>, Status> {
-        let Place { project, id } = self.find(caller, project, Kind::Port, port).await?;
-        let before: Stored<PortRecord> = self.editor.object(Kind::Port, &project, id).await?;
-        if before.record.binding == binding {
-            // Nothing changes, and so it keeps its version.
-            return Ok(Response::new(wire::port(before)));
+        let ResourceRef { project, id } = self.find(caller, project, Kind::Port, port).await?;
+        let current: Stored<PortRecord> = self.editor.object(Kind::Port, &project, id).await?;
+        if current.record.binding == binding {
+            // Skip the write, so that the port keeps its version.
+            return Ok(Response::new(wire::port(current)));
         }
         let change = PlugPort { id, binding };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
@@ -66,12 +67,13 @@ impl Ports for Api {
     async fn create_port(&self, request: Request<CreatePortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreatePortRequest { project, network, spec, binding } = request.into_inner();
-        let Place { project, id: network } = self.find(&caller, &project, Kind::Network, &network).await?;
+        let ResourceRef { project, id: network } =
+            self.find(&caller, &project, Kind::Network, &network).await?;
         let spec = self.port_spec(spec).await?;
         let binding = match &binding {
-            Some(wanted) => {
+            Some(requested) => {
                 caller.require(Action::Write, &Resource::Plugs)?;
-                Some(self.binding(wanted).await?)
+                Some(self.validate_binding(requested).await?)
             }
             None => None,
         };
@@ -83,7 +85,7 @@ impl Ports for Api {
     async fn get_port(&self, request: Request<GetPortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetPortRequest { project, port } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let stored = self.editor.object(Kind::Port, &project, id).await?;
         Ok(Response::new(wire::port(stored)))
     }
@@ -96,12 +98,12 @@ impl Ports for Api {
         let ListPortsRequest { project, network, page_size, page_token } = request.into_inner();
         let network = match network.as_str() {
             "" => None,
-            named => Some(self.network(&caller, &project, named).await?.id),
+            name_or_id => Some(self.find_network(&caller, &project, name_or_id).await?.id),
         };
-        let is_wanted = |record: &PortRecord| network.is_none_or(|network| record.network == network);
+        let filter = |record: &PortRecord| network.is_none_or(|network| record.network == network);
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Port, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::Port, &project), page, filter).await?;
         let ports = items.into_iter().map(wire::port).collect();
         Ok(Response::new(ListPortsResponse { ports, next_page_token }))
     }
@@ -109,7 +111,7 @@ impl Ports for Api {
     async fn update_port(&self, request: Request<UpdatePortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdatePortRequest { project, port, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let spec = self.port_spec(spec).await?;
         let change = UpdatePort { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
@@ -122,7 +124,7 @@ impl Ports for Api {
     ) -> Result<Response<DeletePortResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeletePortRequest { project, port, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let change = DeletePort { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeletePortResponse { version: version.0 }))
@@ -133,14 +135,14 @@ impl Ports for Api {
         let PlugPortRequest { project, port, binding } = request.into_inner();
         let missing =
             || EditError::from(Invalid::new("binding", "nothing", "where the port is to be plugged in"));
-        let binding = self.binding(&binding.ok_or_else(missing)?).await?;
-        self.plug(&caller, (&project, &port), Some(binding)).await
+        let binding = self.validate_binding(&binding.ok_or_else(missing)?).await?;
+        self.set_binding(&caller, (&project, &port), Some(binding)).await
     }
 
     async fn unplug_port(&self, request: Request<UnplugPortRequest>) -> Result<Response<Port>, Status> {
         let caller = Caller::admit_to(&request, Action::Write, &Resource::Plugs)?;
         let UnplugPortRequest { project, port } = request.into_inner();
-        self.plug(&caller, (&project, &port), None).await
+        self.set_binding(&caller, (&project, &port), None).await
     }
 
     async fn get_port_status(
@@ -149,13 +151,13 @@ impl Ports for Api {
     ) -> Result<Response<GetPortStatusResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetPortStatusRequest { project, port } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Port, &port).await?;
         let port: Stored<PortRecord> = self.editor.object(Kind::Port, &project, id).await?;
-        let network = self.anywhere(Kind::Network, &project, port.record.network).await?;
-        let machines = self.machines.living().await.map_err(EditError::from)?;
-        let subject = Subject::new(&port, &network);
-        let is_active = subject.standing(&machines) == PortHealth::Well;
-        let findings = subject.findings(&machines).into_iter().map(wire::finding).collect();
+        let network = self.get_from_any_project(Kind::Network, &project, port.record.network).await?;
+        let nodes = self.nodes.living().await.map_err(EditError::from)?;
+        let subject = PortStatusInput::new(&port, &network);
+        let is_active = subject.health(&nodes) == PortHealth::Healthy;
+        let findings = subject.findings(&nodes).into_iter().map(wire::finding).collect();
         Ok(Response::new(GetPortStatusResponse { port: Some(wire::port(port)), is_active, findings }))
     }
 }

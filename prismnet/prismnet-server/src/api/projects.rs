@@ -14,18 +14,22 @@ use crate::{
     editor::{CloseProject, EditError, LimitProject},
     metadata::{isolation::BudgetsRecord, keys},
     quota::QuotaUsage,
-    spec::{self, Invalid, Limited, quoted},
+    spec::{self, Invalid, LimitKind, quoted},
 };
 
 impl Api {
-    async fn held(&self, project: String, held: &QuotaUsage) -> Result<Response<Project>, EditError> {
+    async fn describe_project(
+        &self,
+        project: String,
+        quota_usage: &QuotaUsage,
+    ) -> Result<Response<Project>, EditError> {
         let store = self.editor.store();
         let stored = photon_records::read::<BudgetsRecord>(store, &keys::budgets(&project)).await?;
         let (_, mut record) = stored.unwrap_or_default();
         if self.editor.is_legacy(&project).await? {
             record.fill_legacy_limits();
         }
-        let nodes = self.machines.living().await?;
+        let nodes = self.nodes.living().await?;
         let quota = |name: &str, used, limit| Quota { resource: name.to_owned(), used, limit };
         let mut budgets = Vec::new();
         for budget in Budget::ALL {
@@ -37,15 +41,15 @@ impl Api {
         }
         let external = self.editor.external_usage(&project, &record).await?;
         budgets.extend(external.map(|(used, limit)| quota(EXTERNAL_ADDRESS, used, limit)));
-        let metadata = self.editor.metadata.quotas(store, &project, held).await?;
+        let metadata = self.editor.metadata.quotas(store, &project, quota_usage).await?;
         budgets.extend(metadata.map(|entry| quota(entry.kind.name(), entry.used, entry.limit)));
         let name = self.projects.name(&project);
-        Ok(Response::new(wire::project(project, name, held, budgets)))
+        Ok(Response::new(wire::project(project, name, quota_usage, budgets)))
     }
 }
 
-/// Whether it is the id of a project that can be deleted, as it stands in records.
-fn is_id(text: &str) -> bool {
+/// Returns whether `text` is a deletable project's ID in its stored form, a UUID without hyphens.
+fn is_project_uuid(text: &str) -> bool {
     Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
@@ -54,8 +58,8 @@ impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
-        let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        Ok(self.held(project, &held).await?)
+        let quota_usage = self.editor.quota_usage(&project).await.map_err(EditError::from)?;
+        Ok(self.describe_project(project, &quota_usage).await?)
     }
 
     async fn limit_project(
@@ -66,19 +70,19 @@ impl Projects for Api {
         let LimitProjectRequest { project, limits } = request.into_inner();
         let project = self.projects.resolve(&caller, &project).await?;
         let parsed = spec::limits(&limits).map_err(EditError::from)?;
-        let has_budgets = parsed.iter().any(|(subject, _)| matches!(subject, Limited::Budget(_)));
+        let has_budgets = parsed.iter().any(|(subject, _)| matches!(subject, LimitKind::Budget(_)));
         if has_budgets {
             self.isolation.require("a network budget").await?;
         }
         let change = LimitProject { limits: &limits };
-        let (held, _) = self.editor.edit(&project, &caller.author(), &change).await?;
+        let (quota_usage, _) = self.editor.edit(&project, &caller.author(), &change).await?;
         if has_budgets {
             let stored =
                 photon_records::read::<BudgetsRecord>(self.editor.store(), &keys::budgets(&project)).await;
             let (version, _) = stored.map_err(EditError::from)?.unwrap_or_default();
-            self.until_applied(version).await;
+            self.wait_until_applied(version).await;
         }
-        Ok(self.held(project, &held).await?)
+        Ok(self.describe_project(project, &quota_usage).await?)
     }
 
     async fn close_project(
@@ -87,12 +91,12 @@ impl Projects for Api {
     ) -> Result<Response<CloseProjectResponse>, Status> {
         let caller = Caller::admit(&request, Action::Admin)?;
         let CloseProjectRequest { id, is_trial } = request.into_inner();
-        // The project is not looked up: whether this process knows it already makes no difference.
-        if !is_id(&id) {
+        // Do not look the project up: closing must work even if this process has not seen it yet.
+        if !is_project_uuid(&id) {
             let accepted = "the id of a project other than default";
             return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
         }
-        self.delete_all(&id, &caller, &CloseProject { is_trial }).await?;
+        self.delete_all(&id, &caller, &CloseProject { is_dry_run: is_trial }).await?;
         Ok(Response::new(CloseProjectResponse {}))
     }
 }

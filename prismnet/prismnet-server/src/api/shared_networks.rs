@@ -1,12 +1,12 @@
-//! Networks that are for everybody: shared ones, in which all projects have ports, and external ones, to which routers and floating IPs lead.
-//! Other projects find and list them with their subnets, and change nothing of them.
+//! Lookups that include shared and external networks. All projects can get and list these networks and their
+//! subnets, but other projects cannot modify them.
 
 use metadata_store::Entity;
 use photon_records::Listed;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Api, Caller, Place};
+use super::{Api, Caller, ResourceRef};
 use crate::{
     editor::{EditError, Stored},
     metadata::{
@@ -15,70 +15,70 @@ use crate::{
     },
 };
 
-/// What was found, if anything was.
-pub(super) fn optional<T>(found: Result<T, EditError>) -> Result<Option<T>, EditError> {
-    match found {
+/// Converts a not-found error to `None`.
+pub(super) fn optional<T>(result: Result<T, EditError>) -> Result<Option<T>, EditError> {
+    match result {
         Err(EditError::Missing { .. }) => Ok(None),
-        found => found.map(Some),
+        result => result.map(Some),
     }
 }
 
 fn missing(kind: Kind, id: Uuid) -> EditError {
-    EditError::Missing { kind, named: id.to_string() }
+    EditError::Missing { kind, name_or_id: id.to_string() }
 }
 
 impl Api {
-    /// A network, by its id or name: one of the project, or one that is for everybody.
-    pub(super) async fn network(
+    /// Finds a network by ID or name, among the project's own and the shared or external ones.
+    pub(super) async fn find_network(
         &self,
         caller: &Caller,
         project: &str,
-        named: &str,
+        name_or_id: &str,
     ) -> Result<Stored<NetworkRecord>, Status> {
-        let Place { project, id } = self.find(caller, project, Kind::Network, named).await?;
-        let network: Stored<NetworkRecord> = self.anywhere(Kind::Network, &project, id).await?;
+        let ResourceRef { project, id } = self.find(caller, project, Kind::Network, name_or_id).await?;
+        let network: Stored<NetworkRecord> = self.get_from_any_project(Kind::Network, &project, id).await?;
         match network.project == project || network.record.is_open() {
             true => Ok(network),
             false => Err(missing(Kind::Network, id).into()),
         }
     }
 
-    /// A subnet, by its id or name: one of the project, or one of a network that is for everybody.
-    pub(super) async fn subnet(
+    /// Finds a subnet by ID or name, among the project's own and those of shared or external networks.
+    pub(super) async fn find_subnet(
         &self,
         caller: &Caller,
         project: &str,
-        named: &str,
+        name_or_id: &str,
     ) -> Result<Stored<SubnetRecord>, Status> {
-        let Place { project, id } = self.find(caller, project, Kind::Subnet, named).await?;
-        let subnet: Stored<SubnetRecord> = self.anywhere(Kind::Subnet, &project, id).await?;
+        let ResourceRef { project, id } = self.find(caller, project, Kind::Subnet, name_or_id).await?;
+        let subnet: Stored<SubnetRecord> = self.get_from_any_project(Kind::Subnet, &project, id).await?;
         if subnet.project == project {
             return Ok(subnet);
         }
         let network: Stored<NetworkRecord> =
-            self.anywhere(Kind::Network, &subnet.project, subnet.record.network).await?;
+            self.get_from_any_project(Kind::Network, &subnet.project, subnet.record.network).await?;
         match network.record.is_open() {
             true => Ok(subnet),
             false => Err(missing(Kind::Subnet, id).into()),
         }
     }
 
-    /// Something by its id alone, whoever may know of it. It is looked for in one project first.
-    pub(super) async fn anywhere<E: Entity>(
+    /// Reads a resource by ID from any project, without an authorization check. Tries `likely_project` first.
+    pub(super) async fn get_from_any_project<E: Entity>(
         &self,
         kind: Kind,
-        first: &str,
+        likely_project: &str,
         id: Uuid,
     ) -> Result<Stored<E>, EditError> {
-        if let Some(found) = optional(self.editor.object(kind, first, id).await)? {
-            return Ok(found);
+        if let Some(stored) = optional(self.editor.object(kind, likely_project, id).await)? {
+            return Ok(stored);
         }
-        let home = self.editor.home(id).await?.ok_or_else(|| missing(kind, id))?;
-        self.editor.object(kind, &home, id).await
+        let owner = self.editor.owning_project(id).await?.ok_or_else(|| missing(kind, id))?;
+        self.editor.object(kind, &owner, id).await
     }
 
-    /// A page of the networks that a caller may know of, or of those of a project.
-    pub(super) async fn list_open_networks(
+    /// Lists one page of the networks of `project`, or of all networks visible to the caller if it is empty.
+    pub(super) async fn list_visible_networks(
         &self,
         caller: &Caller,
         project: &str,
@@ -87,13 +87,13 @@ impl Api {
         if !project.is_empty() || caller.sees_all() {
             return self.list(caller, (Kind::Network, project), page, |_: &NetworkRecord| true).await;
         }
-        let is_seen =
-            |found: &Stored<NetworkRecord>| found.project == caller.project() || found.record.is_open();
-        self.page(&keys::all(Kind::Network, None), page, is_seen).await
+        let is_visible =
+            |stored: &Stored<NetworkRecord>| stored.project == caller.project() || stored.record.is_open();
+        self.page(&keys::kind_prefix(Kind::Network, None), page, is_visible).await
     }
 
-    /// The same of subnets.
-    pub(super) async fn list_open_subnets(
+    /// Like [`Self::list_visible_networks`], for subnets.
+    pub(super) async fn list_visible_subnets(
         &self,
         caller: &Caller,
         project: &str,
@@ -102,10 +102,10 @@ impl Api {
         if !project.is_empty() || caller.sees_all() {
             return self.list(caller, (Kind::Subnet, project), page, |_: &SubnetRecord| true).await;
         }
-        let open = self.editor.open_networks().await.map_err(EditError::from)?;
-        let is_seen = |found: &Stored<SubnetRecord>| {
-            found.project == caller.project() || open.contains(&found.record.network)
+        let public_networks = self.editor.public_network_ids().await.map_err(EditError::from)?;
+        let is_visible = |stored: &Stored<SubnetRecord>| {
+            stored.project == caller.project() || public_networks.contains(&stored.record.network)
         };
-        self.page(&keys::all(Kind::Subnet, None), page, is_seen).await
+        self.page(&keys::kind_prefix(Kind::Subnet, None), page, is_visible).await
     }
 }

@@ -1,4 +1,4 @@
-//! Subnets of networks.
+//! The `Subnets` gRPC service.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -9,7 +9,7 @@ use prismnet_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, given, wire};
+use super::{Api, Caller, ResourceRef, require_spec, wire};
 use crate::{
     editor::{CreateSubnet, DeleteSubnet, Stored, UpdateSubnet},
     metadata::{
@@ -23,8 +23,9 @@ impl Subnets for Api {
     async fn create_subnet(&self, request: Request<CreateSubnetRequest>) -> Result<Response<Subnet>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let CreateSubnetRequest { project, network, spec } = request.into_inner();
-        let Place { project, id: network } = self.find(&caller, &project, Kind::Network, &network).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id: network } =
+            self.find(&caller, &project, Kind::Network, &network).await?;
+        let spec = require_spec(spec)?;
         let change = CreateSubnet { network, spec: &spec };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::subnet(Stored { project, id, version, record })))
@@ -33,7 +34,8 @@ impl Subnets for Api {
     async fn get_subnet(&self, request: Request<GetSubnetRequest>) -> Result<Response<Subnet>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetSubnetRequest { project, subnet } = request.into_inner();
-        Ok(Response::new(wire::subnet(self.subnet(&caller, &project, &subnet).await?)))
+        let stored = self.find_subnet(&caller, &project, &subnet).await?;
+        Ok(Response::new(wire::find_subnet(stored)))
     }
 
     async fn list_subnets(
@@ -43,15 +45,15 @@ impl Subnets for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListSubnetsRequest { project, network, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let listed = match network.as_str() {
-            "" => self.list_open_subnets(&caller, &project, page).await?,
-            named => {
-                let Stored { project, id, .. } = self.network(&caller, &project, named).await?;
-                let is_wanted = |found: &Stored<SubnetRecord>| found.record.network == id;
-                self.page(&keys::all(Kind::Subnet, Some(&project)), page, is_wanted).await?
+        let listing = match network.as_str() {
+            "" => self.list_visible_subnets(&caller, &project, page).await?,
+            name_or_id => {
+                let Stored { project, id, .. } = self.find_network(&caller, &project, name_or_id).await?;
+                let filter = |stored: &Stored<SubnetRecord>| stored.record.network == id;
+                self.page(&keys::kind_prefix(Kind::Subnet, Some(&project)), page, filter).await?
             }
         };
-        let Listed { items, next_page_token } = listed;
+        let Listed { items, next_page_token } = listing;
         let subnets = items.into_iter().map(wire::subnet).collect();
         Ok(Response::new(ListSubnetsResponse { subnets, next_page_token }))
     }
@@ -59,8 +61,8 @@ impl Subnets for Api {
     async fn update_subnet(&self, request: Request<UpdateSubnetRequest>) -> Result<Response<Subnet>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let UpdateSubnetRequest { project, subnet, spec, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
-        let spec = given(spec)?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
+        let spec = require_spec(spec)?;
         let change = UpdateSubnet { id, spec: &spec, expected: Version(expected_version) };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::subnet(Stored { project, id, version, record })))
@@ -72,7 +74,7 @@ impl Subnets for Api {
     ) -> Result<Response<DeleteSubnetResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteSubnetRequest { project, subnet, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Subnet, &subnet).await?;
         self.ensure_no_members(Kind::Subnet, &project, id).await?;
         let change = DeleteSubnet { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;

@@ -1,4 +1,4 @@
-//! Who gets what answer from a whole process, and what changes do to each other.
+//! Tests of the gRPC API against a running server: authorization, and interactions between changes.
 
 mod explanations;
 mod groups;
@@ -32,10 +32,11 @@ use crate::{Config, PrismNet};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A viewer and an editor of the first project, and an editor of another one.
+/// A viewer and an editor of the default project, and an editor of another project.
 static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     let member = |name: &str, project: &str, role| {
-        let (name, project) = (name.to_owned(), project.to_owned());
+        let name = name.to_owned();
+        let project = project.to_owned();
         (Token::generate(), Principal::Member { name, project, role })
     };
     [
@@ -45,20 +46,21 @@ static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     ]
 });
 
-/// PlasmaVMC, which has a certificate elsewhere.
-static MACHINES: LazyLock<(Token, Principal)> = LazyLock::new(|| {
-    let (service, node) = ("plasmavmc".to_owned(), "1".to_owned());
+/// PlasmaVMC's identity. In production it authenticates with a certificate.
+static PLASMAVMC: LazyLock<(Token, Principal)> = LazyLock::new(|| {
+    let service = "plasmavmc".to_owned();
+    let node = "1".to_owned();
     (Token::generate(), Principal::Service { service, node })
 });
 
-/// PrismNET that knows these callers, without a database that has them.
+/// PrismNET with the callers above built in, so that no project database is needed.
 #[derive(Debug)]
 struct WithMembers;
 
 impl TokenSource for WithMembers {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let known = MEMBERS.iter().chain([&*MACHINES]).find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(known.map(|(_, principal)| principal.clone()))
+        let entry = MEMBERS.iter().chain([&*PLASMAVMC]).find(|(token, _)| token.sha256_hex() == sha256_hex);
+        Ok(entry.map(|(_, principal)| principal.clone()))
     }
 }
 
@@ -71,18 +73,19 @@ impl Service for WithMembers {
     }
 }
 
-/// A running process that serves the API alone, and an operator's token.
+/// A running API-only server, and an operator's token.
 struct Node {
     process: Process,
     channel: Channel,
     admin: Token,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Node {
     async fn start() -> Self {
-        let (folder, admin) = (TempDir::new().unwrap(), Token::generate());
-        let path = |name: &str| folder.path().join(name);
+        let dir = TempDir::new().unwrap();
+        let admin = Token::generate();
+        let path = |name: &str| dir.path().join(name);
         fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
         let config = Config {
             auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
@@ -95,29 +98,29 @@ impl Node {
         let channel = Channel::from_shared(endpoint).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
         timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        Self { process, channel, admin, _folder: folder }
+        Self { process, channel, admin, _dir: dir }
     }
 
     async fn stop(self) {
         let Self { process, channel, .. } = self;
-        // The process waits for whoever is connected.
+        // Shutdown waits for open connections.
         drop(channel);
         process.stop().await.unwrap();
     }
 
-    /// What a call is answered with that names a project and nothing else.
-    async fn code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
+    /// Calls an RPC with only the project field set, and returns the status code.
+    async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
         // The project is the first field of all requests that have one.
         let message = GetNetworkRequest { project: project.to_owned(), ..Default::default() };
         let request = match token {
-            Some(token) => by(token, message),
+            Some(token) => with_token(token, message),
             None => Request::new(message),
         };
         let codec = tonic_prost::ProstCodec::<GetNetworkRequest, ()>::default();
-        let answered = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        answered.err().map_or(Code::Ok, |status| status.code())
+        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
+        result.err().map_or(Code::Ok, |status| status.code())
     }
 
     fn networks(&self) -> NetworksClient<Channel> {
@@ -141,75 +144,76 @@ impl Node {
         let subnet = SubnetSpec { cidr: cidr.to_owned(), ..SubnetSpec::default() };
         let request =
             v1::CreateNetworkRequest { project: String::new(), spec: Some(spec), subnets: vec![subnet] };
-        Ok(self.networks().create_network(by(token, request)).await?.into_inner())
+        Ok(self.networks().create_network(with_token(token, request)).await?.into_inner())
     }
 
     /// Creates a port in the caller's project.
     async fn port(&self, token: &Token, network: &str, spec: PortSpec) -> Result<v1::Port, Status> {
         let network = network.to_owned();
         let request = v1::CreatePortRequest { network, spec: Some(spec), ..Default::default() };
-        Ok(self.ports().create_port(by(token, request)).await?.into_inner())
+        Ok(self.ports().create_port(with_token(token, request)).await?.into_inner())
     }
 
     async fn delete_port(&self, token: &Token, port: &str) -> Result<(), Status> {
         let request = v1::DeletePortRequest { port: port.to_owned(), ..Default::default() };
-        self.ports().delete_port(by(token, request)).await.map(drop)
+        self.ports().delete_port(with_token(token, request)).await.map(drop)
     }
 
-    /// How many the first project has of a kind, by its name in quotas.
+    /// Returns the default project's usage of a quota resource.
     async fn used(&self, resource: &str) -> u64 {
-        let project = self.projects().get_project(by(&self.admin, v1::GetProjectRequest::default())).await;
+        let project =
+            self.projects().get_project(with_token(&self.admin, v1::GetProjectRequest::default())).await;
         let quotas = project.unwrap().into_inner().quotas;
         quotas.iter().find(|quota| quota.resource == resource).unwrap().used
     }
 }
 
-fn by<T>(token: &Token, message: T) -> Request<T> {
+fn with_token<T>(token: &Token, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
     request
 }
 
-fn named(name: &str) -> NetworkSpec {
+fn network_named(name: &str) -> NetworkSpec {
     NetworkSpec { name: Some(name.to_owned()), ..NetworkSpec::default() }
 }
 
-/// The code and the words of a refusal.
-fn refused<T: std::fmt::Debug>(answered: Result<T, Status>) -> (Code, String) {
-    let status = answered.unwrap_err();
+/// Unwraps an error into its code and message.
+fn expect_error<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String) {
+    let status = result.unwrap_err();
     (status.code(), status.message().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
+async fn all_rpcs_require_token_and_viewers_cannot_write() {
     let node = Node::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
     assert_eq!(rpcs.len(), 67, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let stranger = Token::generate();
-        assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
+        assert_eq!(node.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
+        let unknown_token = Token::generate();
+        assert_eq!(node.status_code(&path, Some(&unknown_token), "").await, Code::Unauthenticated, "{path}");
         let expected = match rpc.method.as_str() {
             "ListMachines" | "GetEncryption" | "GetAccessPolicy" => Code::PermissionDenied,
             "GetProject" | "GetDefaults" | "AwaitVersion" => Code::Ok,
             list if list.starts_with("List") => Code::Ok,
-            // They name nothing.
+            // These requests name no resource.
             get if get.starts_with("Get") || get == "Why" => Code::InvalidArgument,
             _ => Code::PermissionDenied,
         };
-        assert_eq!(node.code(&path, Some(viewer), "").await, expected, "{path}");
+        assert_eq!(node.status_code(&path, Some(viewer), "").await, expected, "{path}");
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_belongs_to_another_project_is_not_there() {
+async fn other_projects_resources_are_invisible() {
     let node = Node::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
-    let office = node.network(editor, named("office"), "10.0.0.0/24").await.unwrap();
+    let office = node.network(editor, network_named("office"), "10.0.0.0/24").await.unwrap();
     let port = node.port(editor, "office", PortSpec::default()).await.unwrap();
     for rpc in rpc_paths(FILE_DESCRIPTOR_SET).unwrap() {
         let path = rpc.path();
@@ -218,39 +222,42 @@ async fn what_belongs_to_another_project_is_not_there() {
             | "UnplugPort" | "Trace" | "CreateVip" | "DeleteVip" | "ResolveMembers" | "ProbeOverlay" => {
                 Code::PermissionDenied
             }
-            // They know no projects.
+            // These RPCs take no project.
             "AwaitVersion" | "HearMachine" | "GetDefaults" => continue,
             "SetDefaults" | "GetAccessPolicy" | "UpdateAccessPolicy" | "ReportBalancers"
             | "GetEncryption" | "SetEncryption" => {
-                assert_eq!(node.code(&path, Some(other), "").await, Code::PermissionDenied);
+                assert_eq!(node.status_code(&path, Some(other), "").await, Code::PermissionDenied);
                 continue;
             }
             _ => Code::NotFound,
         };
-        assert_eq!(node.code(&path, Some(other), "default").await, expected, "{path}");
+        assert_eq!(node.status_code(&path, Some(other), "default").await, expected, "{path}");
     }
     let get = |token, project: &str| {
-        by(token, GetNetworkRequest { project: project.to_owned(), network: office.id.clone() })
+        with_token(token, GetNetworkRequest { project: project.to_owned(), network: office.id.clone() })
     };
     assert_eq!(node.networks().get_network(get(other, "")).await.unwrap_err().code(), Code::NotFound);
     for token in [viewer, editor, &node.admin] {
-        let found = node.networks().get_network(get(token, "")).await.unwrap().into_inner();
-        assert_eq!((found.project_id.as_str(), found.updated_by.as_str()), ("default", "eve"));
-        // Its number is the operators' business.
-        assert_eq!(found.vni == 0, token.expose() != node.admin.expose());
+        let response = node.networks().get_network(get(token, "")).await.unwrap().into_inner();
+        assert_eq!((response.project_id.as_str(), response.updated_by.as_str()), ("default", "eve"));
+        // Only operators see the VNI.
+        assert_eq!(response.vni == 0, token.expose() != node.admin.expose());
     }
     assert_eq!(node.port(other, &office.id, PortSpec::default()).await.unwrap_err().code(), Code::NotFound);
     assert_eq!(node.delete_port(other, &port.id).await.unwrap_err().code(), Code::NotFound);
 
-    // A network of its own has the same name and the same addresses, and operators find it without its project.
-    let own = node.network(other, named("office"), "10.0.0.0/24").await.unwrap();
-    let request = GetNetworkRequest { project: String::new(), network: own.id.clone() };
-    let found = node.networks().get_network(by(&node.admin, request)).await.unwrap().into_inner();
-    assert_eq!(found.project_id, "other");
-    for (token, expected) in [(other, vec![&own.id]), (&node.admin, vec![&office.id, &own.id])] {
-        let listed = node.networks().list_networks(by(token, v1::ListNetworksRequest::default())).await;
-        let listed = listed.unwrap().into_inner().networks;
-        assert_eq!(listed.iter().map(|network| &network.id).collect::<Vec<_>>(), expected);
+    // Another project can reuse the name and addresses, and operators find its network by ID alone.
+    let other_network = node.network(other, network_named("office"), "10.0.0.0/24").await.unwrap();
+    let request = GetNetworkRequest { project: String::new(), network: other_network.id.clone() };
+    let response = node.networks().get_network(with_token(&node.admin, request)).await.unwrap().into_inner();
+    assert_eq!(response.project_id, "other");
+    for (token, expected) in
+        [(other, vec![&other_network.id]), (&node.admin, vec![&office.id, &other_network.id])]
+    {
+        let networks =
+            node.networks().list_networks(with_token(token, v1::ListNetworksRequest::default())).await;
+        let networks = networks.unwrap().into_inner().networks;
+        assert_eq!(networks.iter().map(|network| &network.id).collect::<Vec<_>>(), expected);
     }
     node.stop().await;
 }

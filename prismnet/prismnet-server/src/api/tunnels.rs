@@ -37,11 +37,10 @@ pub(crate) struct Tunnels(Mutex<HashMap<String, Arc<Semaphore>>>);
 
 impl Tunnels {
     fn admit(&self, project: &str) -> Result<OwnedSemaphorePermit, Status> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let own = Arc::clone(
-            all.entry(project.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(PER_PROJECT_MAX))),
-        );
-        own.try_acquire_owned().map_err(|_full| {
+        let mut semaphores = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entry = semaphores.entry(project.to_owned());
+        let semaphore = Arc::clone(entry.or_insert_with(|| Arc::new(Semaphore::new(PER_PROJECT_MAX))));
+        semaphore.try_acquire_owned().map_err(|_full| {
             Status::resource_exhausted(format!("the project has {PER_PROJECT_MAX} tunnels open at this node"))
         })
     }
@@ -54,42 +53,44 @@ impl Api {
         mut requests: Streaming<OpenTunnelRequest>,
     ) -> Result<BoxStream<'static, Result<OpenTunnelResponse, Status>>, Status> {
         let first = requests.message().await?.unwrap_or_default();
-        let place = self.find(caller, &first.project, Kind::Port, &first.port).await?;
+        let port_ref = self.find(caller, &first.project, Kind::Port, &first.port).await?;
         let port = u16::try_from(first.protocol_port).ok().filter(|port| *port > 0);
         let port = port.ok_or_else(|| Status::invalid_argument("protocol_port: 1 to 65535 is accepted"))?;
-        if self.witness.is_none() {
+        if self.data_plane.is_none() {
             return Err(Status::failed_precondition(
                 "this PrismNET process has no [node], and so reaches no guest",
             ));
         }
-        let permit = self.tunnels.admit(&place.project)?;
-        let target = self.resolve_port(&place, caller, None).await?;
+        let permit = self.tunnels.admit(&port_ref.project)?;
+        let target = self.resolve_port(&port_ref, caller, None).await?;
         let (reader, mut writer) = match connect(&target, port).await {
             Ok(stream) => stream.into_split(),
             Err(error) => {
-                let blocker = self
-                    .blocker(&self.sight(caller, place.project).await?, &target, Traffic::Tcp(port))
-                    .await?;
-                let silent =
+                let view = self.tenant_view(caller, port_ref.project).await?;
+                let blocking_reason = self.blocking_reason(&view, &target, Traffic::Tcp(port)).await?;
+                let no_response =
                     || Status::unavailable(format!("{}:{port} does not answer: {error}", target.address));
-                return Err(blocker.map_or_else(silent, Status::failed_precondition));
+                return Err(blocking_reason.map_or_else(no_response, Status::failed_precondition));
             }
         };
-        // Ends only if the caller is gone: a guest may still answer after the last byte.
+        // This future completes only if the caller disconnects, because the guest may still reply after the
+        // last uploaded byte.
         let upload = async move {
-            let (_permit, mut next) = (permit, Some(first));
+            let _permit = permit;
+            let mut next = Some(first);
             while let Some(request) = next
                 && writer.write_all(&request.data).await.is_ok()
             {
-                let Ok(more) = requests.message().await else { return };
-                next = more;
+                let Ok(message) = requests.message().await else { return };
+                next = message;
             }
             drop(writer);
             pending::<()>().await;
         };
         let download = stream::try_unfold(reader, async |mut reader| {
             let mut data = Vec::with_capacity(CHUNK_BYTES);
-            Ok((reader.read_buf(&mut data).await? > 0).then_some((OpenTunnelResponse { data }, reader)))
+            let bytes_read = reader.read_buf(&mut data).await?;
+            Ok((bytes_read > 0).then_some((OpenTunnelResponse { data }, reader)))
         });
         Ok(download.take_until(upload).boxed())
     }
@@ -99,9 +100,6 @@ async fn connect(target: &ResolvedMember, port: u16) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     SockRef::from(&socket).bind_device_by_index_v4(NonZeroU32::new(target.interface))?;
     socket.set_nodelay(true)?;
-    timeout(
-        CONNECT_TIMEOUT,
-        socket.connect(SocketAddr::new(target.address.parse().map_err(io::Error::other)?, port)),
-    )
-    .await?
+    let address = SocketAddr::new(target.address.parse().map_err(io::Error::other)?, port);
+    timeout(CONNECT_TIMEOUT, socket.connect(address)).await?
 }

@@ -1,4 +1,4 @@
-//! Records as answers have them.
+//! Converts stored records to API messages.
 
 use std::net::IpAddr;
 
@@ -11,16 +11,16 @@ use crate::{
     metadata::{
         keys::Kind,
         records::{
-            AddressGroupRecord, BindingRecord, FloatingIpRecord, GroupRecord, Ipv6Mode, NetworkRecord, Notes,
-            PairRecord, PlugRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord, RuleRecord,
-            SubnetRecord,
+            AddressGroupRecord, Annotations, BindingRecord, FloatingIpRecord, GroupRecord, Ipv6Mode,
+            NetworkRecord, PairRecord, PlugRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord,
+            RuleRecord, SubnetRecord,
         },
     },
-    quota::{QuotaUsage, resource},
+    quota::{QuotaUsage, resource_name},
     status::Finding,
 };
 
-/// A network with the ids of its subnets. Its number is for operators alone.
+/// Converts a network. Only operators see its VNI and allowed projects.
 pub(super) fn network(
     stored: Stored<NetworkRecord>,
     subnets: &[Uuid],
@@ -51,8 +51,8 @@ pub(super) fn network(
             .map(|ids| v1::Texts { texts: ids.into_iter().collect() }),
         subnet_ids: subnets.iter().map(Uuid::to_string).collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
@@ -78,8 +78,8 @@ pub(super) fn subnet(stored: Stored<SubnetRecord>) -> v1::Subnet {
         host_routes: record.routes.iter().map(route).collect(),
         ipv6_mode: ipv6_mode(record.ipv6_mode).into(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
@@ -118,14 +118,14 @@ pub(super) fn port(stored: Stored<PortRecord>) -> v1::Port {
         bandwidth_mbps: record.bandwidth_mbps.unwrap_or(0),
         dns_name: record.dns_name,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
 }
 
-/// A single address has no length of its prefix, as people write it.
+/// Formats a prefix, omitting the length if it is a single address.
 fn prefix(prefix: &IpNet) -> String {
     match prefix.prefix_len() == prefix.max_prefix_len() {
         true => prefix.addr().to_string(),
@@ -138,15 +138,15 @@ fn allowed_address(pair: &PairRecord) -> v1::AllowedAddress {
     v1::AllowedAddress { address: prefix(&pair.prefix), mac_address }
 }
 
-fn binding(BindingRecord { machine, plug }: BindingRecord) -> v1::Binding {
+fn binding(BindingRecord { machine: node, plug }: BindingRecord) -> v1::Binding {
     let place = match plug {
         PlugRecord::Namespace { path, interface } => Place::Namespace(v1::NamespacePlace { path, interface }),
         PlugRecord::Tap { device, user } => {
             Place::Tap(v1::TapPlace { device: device.unwrap_or_default(), user })
         }
-        PlugRecord::Host { .. } => return v1::Binding { machine, place: None },
+        PlugRecord::Host { .. } => return v1::Binding { machine: node, place: None },
     };
-    v1::Binding { machine, place: Some(place) }
+    v1::Binding { machine: node, place: Some(place) }
 }
 
 pub(super) fn group(stored: Stored<GroupRecord>) -> v1::SecurityGroup {
@@ -157,14 +157,13 @@ pub(super) fn group(stored: Stored<GroupRecord>) -> v1::SecurityGroup {
         name: record.name,
         description: record.description,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
 }
 
-/// A rule of a security group.
 pub(super) fn rule(group: Uuid, stored: Stored<RuleRecord>) -> v1::Rule {
     let Stored { project, id, version, record } = stored;
     let direction = if record.is_egress { v1::Direction::Egress } else { v1::Direction::Ingress };
@@ -180,8 +179,8 @@ pub(super) fn rule(group: Uuid, stored: Stored<RuleRecord>) -> v1::Rule {
         port_range_max: record.last_port.map(u32::from),
         description: record.description,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
         ..v1::Rule::default()
@@ -204,30 +203,30 @@ pub(super) fn address_group(stored: Stored<AddressGroupRecord>) -> v1::AddressGr
         description: record.description,
         addresses: record.prefixes.iter().map(ToString::to_string).collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
     }
 }
 
-/// A router with its ports, whose addresses are in other records.
+/// Converts a router. The caller supplies the interfaces, whose addresses are in port records.
 pub(super) fn router(stored: Stored<RouterRecord>, interfaces: Vec<v1::RouterInterface>) -> v1::Router {
     let Stored { project, id, version, record } = stored;
-    let outside = record.outside.as_ref();
+    let gateway = record.outside.as_ref();
     v1::Router {
         id: id.to_string(),
         project_id: project,
         name: record.name,
         description: record.description,
         admin_state_up: record.is_enabled,
-        external_network_id: outside.map(|outside| outside.network.to_string()).unwrap_or_default(),
-        external_address: outside.map(|outside| outside.address.to_string()).unwrap_or_default(),
-        snat: outside.is_some_and(|outside| outside.translates),
+        external_network_id: gateway.map(|gateway| gateway.network.to_string()).unwrap_or_default(),
+        external_address: gateway.map(|gateway| gateway.address.to_string()).unwrap_or_default(),
+        snat: gateway.is_some_and(|gateway| gateway.translates),
         routes: record.routes.iter().map(route).collect(),
         interfaces,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
@@ -251,34 +250,34 @@ pub(super) fn floating_ip(stored: Stored<FloatingIpRecord>) -> v1::FloatingIp {
         router_id: target.map(|target| target.router.to_string()).unwrap_or_default(),
         description: record.description,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: saturating_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: saturating_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         notes: notes(&record.notes),
     }
 }
 
-fn notes(notes: &Notes) -> Option<v1::Notes> {
-    let Notes { tags, others } = notes;
+fn notes(notes: &Annotations) -> Option<v1::Notes> {
+    let Annotations { tags, others } = notes;
     let tags = v1::Tags { tags: tags.iter().cloned().collect() };
     let note = |(name, value): (&String, &String)| v1::Note { name: name.clone(), value: value.clone() };
-    let shown = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };
-    (!notes.is_empty()).then_some(shown)
+    let message = v1::Notes { tags: Some(tags), others: others.iter().map(note).collect() };
+    (!notes.is_empty()).then_some(message)
 }
 
-pub(super) fn finding(Finding { is_well, message, machines }: Finding) -> v1::Finding {
-    v1::Finding { is_well, message, machines }
+pub(super) fn finding(Finding { is_healthy, message, nodes }: Finding) -> v1::Finding {
+    v1::Finding { is_well: is_healthy, message, machines: nodes }
 }
 
-/// How many a project has of everything, and may have.
-pub(super) fn project(id: String, name: String, held: &QuotaUsage, budgets: Vec<v1::Quota>) -> v1::Project {
+/// Converts a project's usage and quotas.
+pub(super) fn project(id: String, name: String, usage: &QuotaUsage, budgets: Vec<v1::Quota>) -> v1::Project {
     let quota = |kind| {
-        let (used, limit) = held.of(kind);
-        v1::Quota { resource: resource(kind).to_owned(), used, limit }
+        let (used, limit) = usage.usage_and_limit(kind);
+        v1::Quota { resource: resource_name(kind).to_owned(), used, limit }
     };
-    v1::Project { id, name, is_closed: held.is_closed(), quotas: Kind::ALL.map(quota).to_vec(), budgets }
+    v1::Project { id, name, is_closed: usage.is_closed(), quotas: Kind::ALL.map(quota).to_vec(), budgets }
 }
 
-pub(super) fn signed(unix_ms: u64) -> i64 {
+pub(super) fn saturating_i64(unix_ms: u64) -> i64 {
     i64::try_from(unix_ms).unwrap_or(i64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Records of one kind, of which a copy costs nothing. Pure.
+//! Copy-on-write containers for records. Pure.
 
 use std::{collections::BTreeMap, ops::Deref, sync::Arc};
 
@@ -6,7 +6,7 @@ use prismnet_fabric::PersistentMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-/// Records of one kind by their ids. Clones share them until one of them changes.
+/// A copy-on-write map of one kind of record, by ID.
 #[derive(Debug)]
 pub(crate) struct Records<T>(PersistentMap<T>);
 
@@ -62,7 +62,7 @@ impl<T: Clone> Shared<T> {
         Arc::make_mut(&mut self.0)
     }
 
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of records that change, and of those that cannot be read.
+//! Tests of record updates, undecodable records and checkpoints.
 
 use metadata_store::encode;
 use photon_records::DesiredState as _;
@@ -14,70 +14,74 @@ fn port_key(id: Uuid) -> String {
 }
 
 #[test]
-fn change_of_a_port_leaves_all_other_records_as_they_are() {
+fn port_update_shares_unchanged_records() {
     let mut cloud = examples::Cloud::new();
-    let (first, second) = (cloud.network(1, "10.0.0.0/24"), cloud.network(2, "10.0.0.0/24"));
-    let ports = [first, first, second].map(|network| cloud.port(network, "10.0.0.5", "host-1"));
-    let before = cloud.wanted.clone();
+    let first = cloud.add_network(1, "10.0.0.0/24");
+    let second = cloud.add_network(2, "10.0.0.0/24");
+    let ports = [first, first, second].map(|network| cloud.add_port(network, "10.0.0.5", "host-1"));
+    let before = cloud.desired.clone();
     let mut changed = PortRecord::clone(before.port(ports[0]).unwrap());
     changed.is_enabled = false;
     cloud.put(&port_key(ports[0]), &changed);
-    let DesiredState { networks, ports: now, .. } = &cloud.wanted;
-    assert!(networks.is(&before.networks) && now[&second.0].is(&before.ports[&second.0]));
-    assert!(!now[&first.0].is(&before.ports[&first.0]));
-    assert!(Arc::ptr_eq(&now[&first.0][&ports[1]], &before.ports[&first.0][&ports[1]]));
+    let DesiredState { networks, ports: after, .. } = &cloud.desired;
+    assert!(networks.ptr_eq(&before.networks) && after[&second.0].ptr_eq(&before.ports[&second.0]));
+    assert!(!after[&first.0].ptr_eq(&before.ports[&first.0]));
+    assert!(Arc::ptr_eq(&after[&first.0][&ports[1]], &before.ports[&first.0][&ports[1]]));
     for port in &ports[..2] {
-        cloud.wanted.remove(&port_key(*port));
+        cloud.desired.remove(&port_key(*port));
     }
-    assert!(!cloud.wanted.ports.contains_key(&first.0) && cloud.wanted.port(ports[0]).is_none());
+    assert!(!cloud.desired.ports.contains_key(&first.0) && cloud.desired.port(ports[0]).is_none());
 }
 
 #[test]
-fn records_of_others_change_nothing() {
-    let mut wanted = DesiredState::default();
-    assert!(!wanted.put(&keys::machine("host-1"), b"{}") && !wanted.remove(&keys::vni(7)));
+fn irrelevant_keys_are_ignored() {
+    let mut state = DesiredState::default();
+    assert!(!state.put(&keys::node_status("host-1"), b"{}") && !state.remove(&keys::vni(7)));
 }
 
 #[test]
-fn group_takes_its_rules_with_it() {
-    let (mut wanted, group, id) = (DesiredState::default(), Uuid::now_v7(), Uuid::now_v7());
-    let (group_key, rule_key) = (keys::object(Kind::Group, "shop", group), keys::page("shop", group, id));
-    wanted.put(&rule_key, &encode(&examples::rules(examples::rule(RemoteRecord::Anybody))).unwrap());
-    assert_eq!(wanted.rules[&group].len(), 1);
-    wanted.remove(&group_key);
-    wanted.remove(&rule_key);
-    assert!(wanted.rules.is_empty());
+fn removing_group_removes_its_rules() {
+    let mut state = DesiredState::default();
+    let group = Uuid::now_v7();
+    let id = Uuid::now_v7();
+    let group_key = keys::object(Kind::Group, "shop", group);
+    let rule_key = keys::rule_page("shop", group, id);
+    state.put(&rule_key, &encode(&examples::rule_page(examples::rule(RemoteRecord::Anybody))).unwrap());
+    assert_eq!(state.rules[&group].len(), 1);
+    state.remove(&group_key);
+    state.remove(&rule_key);
+    assert!(state.rules.is_empty());
 }
 
 #[test]
-fn record_that_only_newer_programs_can_read_leaves_what_there_was() {
+fn undecodable_record_keeps_previous_version() {
     let mut cloud = examples::Cloud::new();
-    let network = cloud.network(1, "10.0.0.0/24");
-    let port = cloud.port(network, "10.0.0.5", "host-1");
+    let network = cloud.add_network(1, "10.0.0.0/24");
+    let port = cloud.add_port(network, "10.0.0.5", "host-1");
     let newer = br#"{"kind":"NetworkPort","schema":99,"record":{}}"#;
     let key = port_key(port);
-    cloud.wanted.put(&key, newer);
-    assert!(cloud.wanted.port(port).is_some() && cloud.wanted.has_unread());
-    // All records are read anew, without any that this program could read.
-    let mut listed = DesiredState::default();
-    listed.put(&key, newer);
-    assert!(listed.port(port).is_none());
-    let mut wanted = listed.after(&cloud.wanted);
-    assert!(wanted.port(port).is_some());
-    assert_eq!(wanted.unread().collect::<Vec<_>>(), [Place::Port(port)]);
-    wanted.remove(&key);
-    assert!(wanted.port(port).is_none() && !wanted.has_unread());
+    cloud.desired.put(&key, newer);
+    assert!(cloud.desired.port(port).is_some() && cloud.desired.has_unread());
+    // Simulate a relist, which returns only the undecodable version.
+    let mut relisted = DesiredState::default();
+    relisted.put(&key, newer);
+    assert!(relisted.port(port).is_none());
+    let mut state = relisted.after(&cloud.desired);
+    assert!(state.port(port).is_some());
+    assert_eq!(state.undecodable().collect::<Vec<_>>(), [RecordKey::Port(port)]);
+    state.remove(&key);
+    assert!(state.port(port).is_none() && !state.has_unread());
 }
 
 #[test]
-fn what_was_saved_is_loaded_and_what_is_damaged_is_not() {
+fn checkpoint_round_trips_and_rejects_corruption() {
     let mut cloud = examples::Cloud::new();
-    let network = cloud.network(1, "10.0.0.0/24");
-    let port = cloud.port(network, "10.0.0.5", "host-1");
-    cloud.next();
-    let saved = cloud.wanted.save().unwrap();
-    let loaded = DesiredState::load(&saved).unwrap();
-    assert_eq!((loaded.version, loaded.network_of(port)), (cloud.wanted.version, Some(network.0)));
-    assert_eq!((loaded.port(port), &loaded.hosts), (cloud.wanted.port(port), &cloud.wanted.hosts));
-    assert!(DesiredState::load(&saved[1..]).is_err());
+    let network = cloud.add_network(1, "10.0.0.0/24");
+    let port = cloud.add_port(network, "10.0.0.5", "host-1");
+    cloud.replan();
+    let checkpoint = cloud.desired.save().unwrap();
+    let loaded = DesiredState::load(&checkpoint).unwrap();
+    assert_eq!((loaded.version, loaded.network_of(port)), (cloud.desired.version, Some(network.0)));
+    assert_eq!((loaded.port(port), &loaded.hosts), (cloud.desired.port(port), &cloud.desired.hosts));
+    assert!(DesiredState::load(&checkpoint[1..]).is_err());
 }

@@ -1,4 +1,4 @@
-//! Brings interfaces up and hands ports to their owners.
+//! Brings interfaces up and configures the guest side of ports.
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
@@ -7,106 +7,106 @@ use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
 
 use super::{
-    Arranged, DeviceError, DeviceSpecs, Devices, OVERLAY, Purpose, Settled, TO_ROOM, host,
+    ConfiguredPort, DeviceError, DeviceSpecs, DeviceState, Devices, OVERLAY, Purpose, SERVICES_LINK, host,
     namespace::{self, Namespace},
 };
-use crate::{metadata::records::PlugRecord, plan::Plug};
+use crate::{metadata::records::PlugRecord, plan::LocalPort};
 
 impl Devices {
-    /// Puts all interfaces up that are arranged, once the program handles what comes by them.
-    pub(crate) fn open(&mut self, wishes: &DeviceSpecs, arranged: &mut Arranged) {
-        if let Some(overlay) = arranged.overlay
-            && let Err(error) = self.raise(overlay)
+    /// Brings up the interfaces in `state`. Call it only after the program is attached to them.
+    pub(crate) fn activate(&mut self, specs: &DeviceSpecs, state: &mut DeviceState) {
+        if let Some(overlay) = state.overlay
+            && let Err(error) = self.bring_up(overlay)
         {
-            let problem = match error.kind() {
-                io::ErrorKind::AddrInUse => DeviceError::NoOverlay(wishes.vxlan_port(), error),
-                _ => DeviceError::Change(OVERLAY.to_owned(), error),
+            let device_error = match error.kind() {
+                io::ErrorKind::AddrInUse => DeviceError::NoOverlay(specs.vxlan_port(), error),
+                _ => DeviceError::Configure(OVERLAY.to_owned(), error),
             };
-            arranged.errors.insert(Purpose::Overlay, problem);
+            state.errors.insert(Purpose::Overlay, device_error);
         }
-        if let Some(services) = arranged.services
-            && let Err(error) = self.raise(services)
+        if let Some(services) = state.services
+            && let Err(error) = self.bring_up(services)
         {
-            arranged.errors.insert(Purpose::Services, DeviceError::Change(TO_ROOM.to_owned(), error));
+            state.errors.insert(Purpose::Services, DeviceError::Configure(SERVICES_LINK.to_owned(), error));
         }
-        match arranged.here.outsides.get(&NAT_NETWORK) {
+        match state.local.outsides.get(&NAT_NETWORK) {
             Some(link) => {
-                let ready = self
+                let result = self
                     .nat
-                    .ensure(&mut self.kernel, *link, wishes.vxlan_port())
-                    .and_then(|()| self.raise(*link));
-                arranged.errors.extend(
-                    ready.err().map(|error| (Purpose::Outside(NAT_NETWORK), DeviceError::Nat(error))),
+                    .ensure(&mut self.netlink, *link, specs.vxlan_port())
+                    .and_then(|()| self.bring_up(*link));
+                state.errors.extend(
+                    result.err().map(|error| (Purpose::Uplink(NAT_NETWORK), DeviceError::Nat(error))),
                 );
             }
             None => self.nat.remove(),
         }
-        for (vni, index) in &arranged.here.outsides {
-            let outside = wishes.outsides.get(vni).and_then(|outside| outside.vlan.as_ref());
-            // Other interfaces are not PrismNET's to put up.
-            if let Some((_, device)) = outside
-                && let Err(error) = self.raise(*index)
+        for (vni, index) in &state.local.outsides {
+            let vlan = specs.uplinks.get(vni).and_then(|vlan| vlan.vlan.as_ref());
+            // Bring up only our VLAN interfaces. PrismNET does not own the physical ones.
+            if let Some((_, device)) = vlan
+                && let Err(error) = self.bring_up(*index)
             {
-                let problem = DeviceError::Change(device.clone(), error);
-                arranged.errors.insert(Purpose::Outside(*vni), problem);
+                let device_error = DeviceError::Configure(device.clone(), error);
+                state.errors.insert(Purpose::Uplink(*vni), device_error);
             }
         }
-        for (id, device) in &arranged.here.devices {
-            if let Some(plug) = wishes.plugs.get(id)
-                && let Err(problem) = self.give(*id, plug, device.interface)
+        for (id, device) in &state.local.devices {
+            if let Some(plug) = specs.plugs.get(id)
+                && let Err(device_error) = self.configure_port(*id, plug, device.interface)
             {
-                arranged.errors.insert(Purpose::Port(*id), problem);
+                state.errors.insert(Purpose::Port(*id), device_error);
             }
         }
     }
 
-    fn raise(&mut self, index: u32) -> io::Result<()> {
+    fn bring_up(&mut self, index: u32) -> io::Result<()> {
         if !self.links.is_up(index) {
             let up = LinkUnspec::new_with_index(index).up().build();
-            self.kernel.order(RouteNetlinkMessage::SetLink(up), 0)?;
-            self.links.raise(index);
+            self.netlink.execute(RouteNetlinkMessage::SetLink(up), 0)?;
+            self.links.mark_up(index);
         }
         Ok(())
     }
 
-    /// Gives a port to whom it is for, if that has not happened or the port has changed.
-    fn give(&mut self, id: Uuid, plug: &Arc<Plug>, interface: u32) -> Result<(), DeviceError> {
-        self.raise(interface).map_err(|error| DeviceError::Change(plug.device.clone(), error))?;
-        let known = self.settled.get(&id).filter(|settled| settled.interface == interface);
-        let is_down = matches!(plug.place, PlugRecord::Host { index, .. } if !self.links.is_up(index));
-        if !is_down && known.is_some_and(|settled| Arc::ptr_eq(&settled.plug, plug)) {
+    /// Brings a port up, and configures its other end if the port is new or changed.
+    fn configure_port(&mut self, id: Uuid, plug: &Arc<LocalPort>, interface: u32) -> Result<(), DeviceError> {
+        self.bring_up(interface).map_err(|error| DeviceError::Configure(plug.device.clone(), error))?;
+        let previous = self.configured_ports.get(&id).filter(|port| port.interface == interface);
+        let is_down = matches!(plug.attachment, PlugRecord::Host { index, .. } if !self.links.is_up(index));
+        if !is_down && previous.is_some_and(|port| Arc::ptr_eq(&port.plug, plug)) {
             return Ok(());
         }
-        let namespace = match &plug.place {
+        let namespace = match &plug.attachment {
             PlugRecord::Tap { .. } => None,
             PlugRecord::Host { index, address } => {
-                let configured =
-                    host::configure(&mut self.kernel, *index, (*address).into(), plug.mtu.into());
-                configured.map_err(|error| DeviceError::Change(host::name(*index), error))?;
+                let result = host::configure(&mut self.netlink, *index, (*address).into(), plug.mtu.into());
+                result.map_err(|error| DeviceError::Configure(host::name(*index), error))?;
                 None
             }
             PlugRecord::Namespace { path, interface: name } => match Namespace::open(path) {
                 Ok(namespace) => {
-                    namespace.settle(name, interface, plug)?;
+                    namespace.configure_peer(name, interface, plug)?;
                     namespace::identity(path)
                 }
-                // Its file is gone, but the namespace is there, or the interface would not be.
+                // The file is gone, but the namespace must still exist, or the veth pair would be gone too.
                 Err(DeviceError::NoNamespace(_)) => None,
-                Err(problem) => return Err(problem),
+                Err(device_error) => return Err(device_error),
             },
         };
-        self.settled.insert(id, Settled { plug: Arc::clone(plug), interface, namespace });
+        self.configured_ports.insert(id, ConfiguredPort { plug: Arc::clone(plug), interface, namespace });
         Ok(())
     }
 
-    /// Takes away all interfaces of the machine's own, and waits until they are gone.
+    /// Deletes all our interfaces and waits until they are gone.
     pub(crate) fn remove(mut self) -> io::Result<()> {
         self.nat.remove();
-        let own = self.links.all().filter(|link| link.group | 1 == self.mark | 1).map(|link| link.index);
-        let own: BTreeSet<u32> = own.collect();
-        let going = self.graves.buried.clone();
-        own.difference(&going).for_each(|index| self.bury(*index));
-        self.graves.wait(self.mark | 1)?;
+        let owned =
+            self.links.all().filter(|link| link.group | 1 == self.link_group | 1).map(|link| link.index);
+        let owned: BTreeSet<u32> = owned.collect();
+        let deleting = self.deletions.deleting.clone();
+        owned.difference(&deleting).for_each(|index| self.schedule_deletion(*index));
+        self.deletions.wait(self.link_group | 1)?;
         Ok(())
     }
 }

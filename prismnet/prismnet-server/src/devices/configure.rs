@@ -13,16 +13,16 @@ use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 use uuid::Uuid;
 
 use super::{
-    Arranged, DeviceError, DeviceErrors, DeviceSpecs, Devices, OVERLAY, OWN_MTU, Outside, Purpose, TO_NAT,
-    TO_ROOM, addressing, create, host,
+    DeviceError, DeviceErrors, DeviceSpecs, DeviceState, Devices, INTERNAL_MTU, NAT_LINK, OVERLAY, Purpose,
+    SERVICES_LINK, Uplink, addressing, create, host,
     links::Link,
     namespace::Namespace,
-    steps::{Form, Steps, steps},
+    steps::{LinkSpec, Steps, plan_steps},
     tap::Tap,
 };
 use crate::{
     metadata::records::PlugRecord,
-    plan::{Plug, hosts},
+    plan::{LocalPort, hosts},
 };
 
 const VETH: &str = "veth";
@@ -31,221 +31,245 @@ const VLAN: &str = "vlan";
 const VXLAN: &str = "vxlan";
 
 impl Devices {
-    /// Makes all interfaces that are wanted, as far as that is possible, and takes away all others of the machine's own. New ones are not up yet.
-    pub(crate) fn arrange(&mut self, wishes: &DeviceSpecs) -> io::Result<Arranged> {
-        self.graves.learn(&self.links);
+    /// Creates the desired interfaces where possible, and deletes our other ones. New interfaces stay down.
+    pub(crate) fn reconcile(&mut self, specs: &DeviceSpecs) -> io::Result<DeviceState> {
+        self.deletions.prune(&self.links);
         let mut errors = DeviceErrors::new();
-        let wanted = self.wanted(wishes, &mut errors);
-        let steps = steps(&wanted, &self.links, self.mark, &self.graves.buried);
-        let Steps { bury, resize, make, refused } = steps;
-        bury.into_iter().for_each(|index| self.bury(index));
-        let mut note = |name: &str, done: Result<(), DeviceError>| {
-            errors.extend(done.err().map(|problem| (wanted[name].purpose, problem)));
+        let desired = self.desired_links(specs, &mut errors);
+        let steps = plan_steps(&desired, &self.links, self.link_group, &self.deletions.deleting);
+        let Steps { delete, set_mtu, create, conflicts } = steps;
+        delete.into_iter().for_each(|index| self.schedule_deletion(index));
+        let mut record_error = |name: &str, result: Result<(), DeviceError>| {
+            errors.extend(result.err().map(|error| (desired[name].purpose, error)));
         };
-        for name in refused {
-            note(name, self.adopt_prepared(name, wanted[name]));
+        for name in conflicts {
+            record_error(name, self.adopt_prepared(name, desired[name]));
         }
-        for name in resize {
-            note(name, self.resize(name, wanted[name].mtu));
+        for name in set_mtu {
+            record_error(name, self.set_mtu(name, desired[name].mtu));
         }
-        for name in make {
-            note(name, self.make(name, wanted[name], wishes));
+        for name in create {
+            record_error(name, self.create_link(name, desired[name], specs));
         }
-        self.graves.dig(self.mark | 1)?;
-        if self.settled.len() > wishes.plugs.len() {
-            self.settled.retain(|id, _| wishes.plugs.contains_key(id));
+        self.deletions.start_worker(self.link_group | 1)?;
+        if self.configured_ports.len() > specs.plugs.len() {
+            self.configured_ports.retain(|id, _| specs.plugs.contains_key(id));
         }
-        let mut arranged = self.arranged(wishes, errors);
-        if !wishes.outsides.is_empty() {
-            arranged.addresses = addressing::all_addresses(&mut self.kernel)?
+        let mut state = self.collect_state(specs, errors);
+        if !specs.uplinks.is_empty() {
+            state.addresses = addressing::all_addresses(&mut self.netlink)?
                 .into_keys()
                 .filter(|address| is_routable(*address))
                 .collect();
         }
-        Ok(arranged)
+        Ok(state)
     }
 
-    /// What is wanted, by names. Of two ports with the same one, one is in trouble.
-    fn wanted<'a>(&self, wishes: &'a DeviceSpecs, errors: &mut DeviceErrors) -> HashMap<&'a str, Form> {
-        let is_moved = self
-            .links
-            .named(OVERLAY)
-            .and_then(|link| link.vxlan_port)
-            .is_some_and(|port| port != wishes.vxlan_port());
-        let overlay = Form { purpose: Purpose::Overlay, kind: VXLAN, mtu: OWN_MTU, is_moved };
-        let mut wanted = HashMap::with_capacity(2 + wishes.outsides.len() + wishes.plugs.len());
-        wanted.insert(OVERLAY, overlay);
-        if wishes.outsides.contains_key(&NAT_NETWORK) {
-            wanted.insert(
-                TO_NAT,
-                Form { purpose: Purpose::Outside(NAT_NETWORK), kind: VETH, mtu: OWN_MTU, is_moved: false },
+    /// Returns the desired links by name. If two ports use the same name, the second gets an error.
+    fn desired_links<'a>(
+        &self,
+        specs: &'a DeviceSpecs,
+        errors: &mut DeviceErrors,
+    ) -> HashMap<&'a str, LinkSpec> {
+        let current_port = self.links.get_by_name(OVERLAY).and_then(|link| link.vxlan_port);
+        let must_recreate = current_port.is_some_and(|port| port != specs.vxlan_port());
+        let overlay = LinkSpec { purpose: Purpose::Overlay, kind: VXLAN, mtu: INTERNAL_MTU, must_recreate };
+        let mut desired = HashMap::with_capacity(2 + specs.uplinks.len() + specs.plugs.len());
+        desired.insert(OVERLAY, overlay);
+        if specs.uplinks.contains_key(&NAT_NETWORK) {
+            desired.insert(
+                NAT_LINK,
+                LinkSpec {
+                    purpose: Purpose::Uplink(NAT_NETWORK),
+                    kind: VETH,
+                    mtu: INTERNAL_MTU,
+                    must_recreate: false,
+                },
             );
         }
-        if wishes.room.is_some() {
-            let is_moved = self.links.named(TO_ROOM).is_some_and(|link| self.to_room != Some(link.index));
-            let form = Form { purpose: Purpose::Services, kind: VETH, mtu: OWN_MTU, is_moved };
-            wanted.insert(TO_ROOM, form);
+        if specs.service_namespace.is_some() {
+            let must_recreate = self
+                .links
+                .get_by_name(SERVICES_LINK)
+                .is_some_and(|link| self.services_link != Some(link.index));
+            let spec = LinkSpec { purpose: Purpose::Services, kind: VETH, mtu: INTERNAL_MTU, must_recreate };
+            desired.insert(SERVICES_LINK, spec);
         }
-        for (vni, outside) in &wishes.outsides {
-            let Some((_, device)) = &outside.vlan else { continue };
-            // Without the interface below, it is told of when all is arranged.
-            let Some(below) = self.below(outside) else { continue };
-            let is_moved = self.links.named(device).is_some_and(|link| link.other != Some(below.index));
-            let form = Form { purpose: Purpose::Outside(*vni), kind: VLAN, mtu: below.mtu, is_moved };
-            wanted.insert(device, form);
+        for (vni, uplink) in &specs.uplinks {
+            let Some((_, device)) = &uplink.vlan else { continue };
+            // A missing parent interface is reported later, when the state is collected.
+            let Some(parent) = self.physical_link(uplink) else { continue };
+            let must_recreate =
+                self.links.get_by_name(device).is_some_and(|link| link.peer_or_parent != Some(parent.index));
+            let spec =
+                LinkSpec { purpose: Purpose::Uplink(*vni), kind: VLAN, mtu: parent.mtu, must_recreate };
+            desired.insert(device, spec);
         }
-        for (id, plug) in &wishes.plugs {
-            let kind = if matches!(plug.place, PlugRecord::Tap { .. }) { TAP } else { VETH };
-            let (purpose, is_moved) = (Purpose::Port(*id), self.is_moved(*id, plug));
-            let form = Form { purpose, kind, mtu: plug.mtu.into(), is_moved };
-            if let Some(other) = wanted.insert(&plug.device, form) {
-                wanted.insert(&plug.device, other);
-                errors.insert(purpose, DeviceError::Twice(plug.device.clone()));
+        for (id, plug) in &specs.plugs {
+            let kind = if matches!(plug.attachment, PlugRecord::Tap { .. }) { TAP } else { VETH };
+            let purpose = Purpose::Port(*id);
+            let must_recreate = self.must_recreate(*id, plug);
+            let spec = LinkSpec { purpose, kind, mtu: plug.mtu.into(), must_recreate };
+            if let Some(first) = desired.insert(&plug.device, spec) {
+                desired.insert(&plug.device, first);
+                errors.insert(purpose, DeviceError::DuplicateDevice(plug.device.clone()));
             }
         }
-        wanted
+        desired
     }
 
-    /// Whether the interface of a port leads to another place than it is to.
-    fn is_moved(&self, id: Uuid, plug: &Arc<Plug>) -> bool {
-        let Some(link) = self.links.named(&plug.device) else { return false };
-        let settled = self.settled.get(&id).filter(|settled| settled.interface == link.index);
-        match (settled, &plug.place) {
-            (Some(settled), place) => !Arc::ptr_eq(&settled.plug, plug) && settled.plug.place != *place,
-            // An earlier process has plugged it in, or its file leads to another namespace now.
+    /// Returns whether a port's existing interface is connected to the wrong place.
+    fn must_recreate(&self, id: Uuid, plug: &Arc<LocalPort>) -> bool {
+        let Some(link) = self.links.get_by_name(&plug.device) else { return false };
+        let configured =
+            self.configured_ports.get(&id).filter(|configured| configured.interface == link.index);
+        match (configured, &plug.attachment) {
+            (Some(configured), place) => {
+                !Arc::ptr_eq(&configured.plug, plug) && configured.plug.attachment != *place
+            }
+            // An earlier process attached the port, or the path now refers to another namespace.
             (None, PlugRecord::Namespace { path, interface }) => {
-                let is_there = Namespace::open(path).and_then(|place| place.has(interface, link.index));
-                is_there.is_ok_and(|is_there| !is_there)
+                let has_peer =
+                    Namespace::open(path).and_then(|namespace| namespace.has_peer(interface, link.index));
+                has_peer.is_ok_and(|has_peer| !has_peer)
             }
             (None, PlugRecord::Tap { .. }) => false,
-            (None, PlugRecord::Host { index, .. }) => link.other != Some(*index),
+            (None, PlugRecord::Host { index, .. }) => link.peer_or_parent != Some(*index),
         }
     }
 
-    /// The machine's own interface by which it gets outside.
-    fn below(&self, outside: &Outside) -> Option<&Link> {
-        self.links.named(outside.interface.as_deref()?)
+    fn physical_link(&self, uplink: &Uplink) -> Option<&Link> {
+        self.links.get_by_name(uplink.interface.as_deref()?)
     }
 
-    pub(super) fn bury(&mut self, index: u32) {
-        match self.graves.bury(&mut self.kernel, index) {
+    pub(super) fn schedule_deletion(&mut self, index: u32) {
+        match self.deletions.enqueue(&mut self.netlink, index) {
             Ok(name) => self.links.rename(index, name),
             Err(error) => tracing::warn!(index, %error, "could not remove an unused interface"),
         }
     }
 
-    /// Takes over a tap device that PlasmaVMC has made for a migrating guest, before its port could be bound here. Such a device is down, and
-    /// is named after the port.
-    fn adopt_prepared(&mut self, name: &str, form: Form) -> Result<(), DeviceError> {
-        let is_named = matches!(form.purpose, Purpose::Port(id) if name.starts_with(&format!("pv{:08x}", id.as_u128() & 0xffff_ffff)));
+    /// Adopts a TAP device that PlasmaVMC created for a migrating guest before its port could be bound here.
+    /// Such a device is down and is named after the port.
+    fn adopt_prepared(&mut self, name: &str, spec: LinkSpec) -> Result<(), DeviceError> {
+        let prefix = |id: Uuid| format!("pv{:08x}", id.as_u128() & 0xffff_ffff);
+        let is_named_after_port = matches!(spec.purpose, Purpose::Port(id) if name.starts_with(&prefix(id)));
         let is_unused = |link: &Link| link.kind == TAP && link.group == 0 && !self.links.is_up(link.index);
-        if form.kind != TAP || !is_named || !self.links.named(name).is_some_and(is_unused) {
-            return Err(DeviceError::NotOurs(name.to_owned()));
+        if spec.kind != TAP || !is_named_after_port || !self.links.get_by_name(name).is_some_and(is_unused) {
+            return Err(DeviceError::ForeignInterface(name.to_owned()));
         }
-        let link = create::adopt(&mut self.kernel, name, form.mtu, self.mark);
-        self.links.put(link.map_err(|error| DeviceError::Change(name.to_owned(), error))?);
+        let link = create::adopt(&mut self.netlink, name, spec.mtu, self.link_group);
+        self.links.put(link.map_err(|error| DeviceError::Configure(name.to_owned(), error))?);
         Ok(())
     }
 
-    fn resize(&mut self, name: &str, mtu: u32) -> Result<(), DeviceError> {
-        let resized = LinkUnspec::new_with_name(name).mtu(mtu).build();
-        let resized = self.kernel.order(RouteNetlinkMessage::SetLink(resized), 0);
-        resized.map_err(|error| DeviceError::Change(name.to_owned(), error))
+    fn set_mtu(&mut self, name: &str, mtu: u32) -> Result<(), DeviceError> {
+        let message = LinkUnspec::new_with_name(name).mtu(mtu).build();
+        let result = self.netlink.execute(RouteNetlinkMessage::SetLink(message), 0);
+        result.map_err(|error| DeviceError::Configure(name.to_owned(), error))
     }
 
-    fn make(&mut self, name: &str, form: Form, wishes: &DeviceSpecs) -> Result<(), DeviceError> {
-        let failed = |error| DeviceError::Make(name.to_owned(), form.kind, error);
+    fn create_link(&mut self, name: &str, spec: LinkSpec, specs: &DeviceSpecs) -> Result<(), DeviceError> {
+        let create_error = |error| DeviceError::Create(name.to_owned(), spec.kind, error);
         let mut tap = None;
-        match form.purpose {
+        match spec.purpose {
             Purpose::Overlay => {
-                create::overlay(&mut self.kernel, name, wishes.vxlan_port(), form.mtu, self.mark)
-                    .map_err(failed)?
+                create::overlay(&mut self.netlink, name, specs.vxlan_port(), spec.mtu, self.link_group)
+                    .map_err(create_error)?
             }
-            Purpose::Outside(NAT_NETWORK) => {
-                host::create(&mut self.kernel, name, hosts::interface(NAT_NETWORK), Mac::NETWORK, self.mark)
-                    .map_err(failed)?
-            }
-            Purpose::Outside(vni) => {
-                let outside = wishes.outsides.get(&vni);
-                let below = outside.and_then(|outside| self.below(outside)).map(|below| below.index);
-                let vlan = outside.and_then(|outside| outside.vlan.as_ref());
-                if let Some((below, (number, _))) = below.zip(vlan) {
-                    let place = (below, *number);
-                    create::vlan(&mut self.kernel, name, place, self.mark).map_err(failed)?;
+            Purpose::Uplink(NAT_NETWORK) => host::create(
+                &mut self.netlink,
+                name,
+                hosts::interface_index(NAT_NETWORK),
+                Mac::NETWORK,
+                self.link_group,
+            )
+            .map_err(create_error)?,
+            Purpose::Uplink(vni) => {
+                let uplink = specs.uplinks.get(&vni);
+                let parent = uplink.and_then(|uplink| self.physical_link(uplink)).map(|parent| parent.index);
+                let vlan = uplink.and_then(|uplink| uplink.vlan.as_ref());
+                if let Some((parent, (vlan_id, _))) = parent.zip(vlan) {
+                    let parent_and_id = (parent, *vlan_id);
+                    create::vlan(&mut self.netlink, name, parent_and_id, self.link_group)
+                        .map_err(create_error)?;
                 }
             }
-            Purpose::Port(id) => match wishes.plugs.get(&id) {
-                Some(plug) => tap = self.plug_in(plug)?,
+            Purpose::Port(id) => match specs.plugs.get(&id) {
+                Some(plug) => tap = self.create_port_link(plug)?,
                 None => return Ok(()),
             },
             Purpose::Services => {
-                if let Some(room) = &wishes.room {
-                    let place = room.descriptor();
-                    create::way_to(&mut self.kernel, name, place, form.mtu, self.mark).map_err(failed)?;
+                if let Some(namespace) = &specs.service_namespace {
+                    let namespace_fd = namespace.descriptor();
+                    create::services_link(&mut self.netlink, name, namespace_fd, spec.mtu, self.link_group)
+                        .map_err(create_error)?;
                 }
             }
         }
-        let link = create::adopt(&mut self.kernel, name, form.mtu, self.mark).map_err(failed)?;
-        // Only now, so that none is left behind that nobody knows as PrismNET's.
-        tap.map_or(Ok(()), Tap::keep).map_err(failed)?;
+        let link = create::adopt(&mut self.netlink, name, spec.mtu, self.link_group).map_err(create_error)?;
+        // Persist a TAP device only once it is in our link group, so that no unmarked device can leak.
+        tap.map_or(Ok(()), Tap::persist).map_err(create_error)?;
         tracing::info!(interface = name, "there is a new interface");
         let index = link.index;
         self.links.put(link);
-        if let (Purpose::Services, Some(room)) = (form.purpose, &wishes.room) {
-            room.settle(index)?;
-            self.to_room = Some(index);
+        if let (Purpose::Services, Some(namespace)) = (spec.purpose, &specs.service_namespace) {
+            namespace.configure_peer(index)?;
+            self.services_link = Some(index);
         }
         Ok(())
     }
 
-    /// Makes the interface of a port. A device for virtual machines has to be kept.
-    fn plug_in(&mut self, plug: &Plug) -> Result<Option<Tap>, DeviceError> {
-        match &plug.place {
+    /// Creates a port's interface. The caller must persist a returned TAP device.
+    fn create_port_link(&mut self, plug: &LocalPort) -> Result<Option<Tap>, DeviceError> {
+        match &plug.attachment {
             PlugRecord::Host { index, .. } => {
-                let made = host::create(&mut self.kernel, &plug.device, *index, plug.mac, self.mark);
-                made.map(|()| None).map_err(|error| DeviceError::Make(plug.device.clone(), VETH, error))
+                let result = host::create(&mut self.netlink, &plug.device, *index, plug.mac, self.link_group);
+                result.map(|()| None).map_err(|error| DeviceError::Create(plug.device.clone(), VETH, error))
             }
             PlugRecord::Tap { user, .. } => {
-                let made = Tap::create(&plug.device, *user).map(Some);
-                made.map_err(|error| DeviceError::Make(plug.device.clone(), TAP, error))
+                let result = Tap::create(&plug.device, *user).map(Some);
+                result.map_err(|error| DeviceError::Create(plug.device.clone(), TAP, error))
             }
             PlugRecord::Namespace { path, interface } => {
                 let namespace = Namespace::open(path)?;
-                let place = (namespace.descriptor(), interface.as_str());
-                let mut made = create::pair(&mut self.kernel, plug, place, self.mark);
-                // The interface that had the name may be one of those that are just being deleted.
-                if made.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
-                    && self.graves.wait(self.mark | 1).unwrap_or_default()
+                let peer = (namespace.descriptor(), interface.as_str());
+                let mut result = create::veth_pair(&mut self.netlink, plug, peer, self.link_group);
+                // The name may still belong to an interface that is being deleted.
+                if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
+                    && self.deletions.wait(self.link_group | 1).unwrap_or_default()
                 {
-                    made = create::pair(&mut self.kernel, plug, place, self.mark);
+                    result = create::veth_pair(&mut self.netlink, plug, peer, self.link_group);
                 }
-                made.map(|()| None).map_err(|error| match error.kind() {
+                result.map(|()| None).map_err(|error| match error.kind() {
                     io::ErrorKind::AlreadyExists => DeviceError::NameInUse(interface.clone()),
                     io::ErrorKind::InvalidInput => DeviceError::NotNamespace(path.clone()),
-                    _ => DeviceError::Make(plug.device.clone(), VETH, error),
+                    _ => DeviceError::Create(plug.device.clone(), VETH, error),
                 })
             }
         }
     }
 
-    /// What the machine has now.
-    fn arranged(&self, wishes: &DeviceSpecs, mut errors: DeviceErrors) -> Arranged {
-        let own = |name: &str| self.links.named(name).filter(|link| link.group == self.mark);
-        let (mut here, mut vips) = (LocalState::default(), BTreeMap::new());
-        for (id, plug) in &wishes.plugs {
-            let is_anothers = matches!(errors.get(&Purpose::Port(*id)), Some(DeviceError::Twice(_)));
-            if let Some(Link { index, .. }) = own(&plug.device).filter(|_| !is_anothers) {
-                let is_namespace = matches!(plug.place, PlugRecord::Namespace { .. });
-                here.devices.insert(*id, Device { interface: *index, is_namespace });
-                if let PlugRecord::Host { address, .. } = plug.place {
+    fn collect_state(&self, specs: &DeviceSpecs, mut errors: DeviceErrors) -> DeviceState {
+        let owned_link =
+            |name: &str| self.links.get_by_name(name).filter(|link| link.group == self.link_group);
+        let mut local = LocalState::default();
+        let mut vips = BTreeMap::new();
+        for (id, plug) in &specs.plugs {
+            let is_duplicate =
+                matches!(errors.get(&Purpose::Port(*id)), Some(DeviceError::DuplicateDevice(_)));
+            if let Some(Link { index, .. }) = owned_link(&plug.device).filter(|_| !is_duplicate) {
+                let is_namespace = matches!(plug.attachment, PlugRecord::Namespace { .. });
+                local.devices.insert(*id, Device { interface: *index, is_namespace });
+                if let PlugRecord::Host { address, .. } = plug.attachment {
                     vips.extend(alias_interface(address).map(|index| (index, *id)));
                 }
             }
         }
-        for (vni, outside) in &wishes.outsides {
-            let link = match &outside.vlan {
-                Some((_, device)) => own(device),
-                None => self.below(outside),
+        for (vni, uplink) in &specs.uplinks {
+            let link = match &uplink.vlan {
+                Some((_, device)) => owned_link(device),
+                None => self.physical_link(uplink),
             };
             if let Some(link) = link
                 && let Some(master) =
@@ -253,31 +277,32 @@ impl Devices {
                 && master.kind != "vrf"
             {
                 errors.insert(
-                    Purpose::Outside(*vni),
-                    DeviceError::Member(link.name.clone(), master.name.clone()),
+                    Purpose::Uplink(*vni),
+                    DeviceError::HasMaster(link.name.clone(), master.name.clone()),
                 );
                 continue;
             }
             if let Some(link) = link {
-                here.outsides.insert(*vni, link.index);
+                local.outsides.insert(*vni, link.index);
                 continue;
             }
-            let physical = outside.physical.clone();
-            let problem = || match &outside.interface {
+            let physical = uplink.physical.clone();
+            let error = || match &uplink.interface {
                 Some(interface) => DeviceError::NoInterface(interface.clone(), physical),
-                None => DeviceError::NoWayOut(physical),
+                None => DeviceError::NoUplink(physical),
             };
-            errors.entry(Purpose::Outside(*vni)).or_insert_with(problem);
+            errors.entry(Purpose::Uplink(*vni)).or_insert_with(error);
         }
-        let [overlay, services] = [OVERLAY, TO_ROOM].map(|name| own(name).map(|link| link.index));
-        Arranged {
-            here,
+        let overlay = owned_link(OVERLAY).map(|link| link.index);
+        let services = owned_link(SERVICES_LINK).map(|link| link.index);
+        DeviceState {
+            local,
             overlay,
             services,
             errors,
             vips,
             addresses: Vec::new(),
-            vxlan_port: wishes.vxlan_port(),
+            vxlan_port: specs.vxlan_port(),
         }
     }
 }

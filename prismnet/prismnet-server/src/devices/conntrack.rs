@@ -5,8 +5,8 @@ use std::{fs, io, net::SocketAddr};
 use rtnetlink::packet_core::{NLA_F_NESTED, NLM_F_ACK, NLM_F_DUMP};
 
 use super::{
-    addressing::ip,
-    netlink::{Netlink, each},
+    addressing::parse_ip,
+    netlink::{Netlink, for_each_attribute},
 };
 
 // From `linux/netfilter/nfnetlink_conntrack.h`.
@@ -29,7 +29,7 @@ const ECHO_REQUEST: u16 = 8 << 8;
 /// TCP, UDP, DCCP, SCTP and UDP-Lite.
 const WITH_PORTS: [u8; 5] = [6, 17, 33, 132, 136];
 
-/// A connection, as its first packet arrived, with the ports that the program's flows have.
+/// A connection's original tuple, with ports encoded as in the program's flows.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Connection {
     pub(crate) protocol: u8,
@@ -45,10 +45,10 @@ pub(crate) fn capacity() -> Option<u32> {
 
 /// Deletes the IPv4 connections that `is_stale` selects.
 pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
-    let mut kernel = Netlink::netfilter()?;
+    let mut netlink = Netlink::netfilter()?;
     let mut stale = Vec::new();
-    kernel.request(CT_GET, NLM_F_DUMP, &HEADER, |_, body| {
-        each(body.get(HEADER.len()..).unwrap_or_default(), |kind, tuple| {
+    netlink.request(CT_GET, NLM_F_DUMP, &HEADER, |_, body| {
+        for_each_attribute(body.get(HEADER.len()..).unwrap_or_default(), |kind, tuple| {
             if kind == CTA_TUPLE_ORIG && parse(tuple).is_some_and(&is_stale) {
                 stale.push(tuple.to_vec());
             }
@@ -59,7 +59,7 @@ pub(crate) fn delete(is_stale: impl Fn(Connection) -> bool) -> io::Result<()> {
         let length = u16::try_from(4 + tuple.len()).map_err(io::Error::other)?;
         let kind = NLA_F_NESTED | CTA_TUPLE_ORIG;
         let body = [&HEADER[..], &length.to_ne_bytes(), &kind.to_ne_bytes(), tuple].concat();
-        match kernel.request(CT_DELETE, NLM_F_ACK, &body, |_, _| {}) {
+        match netlink.request(CT_DELETE, NLM_F_ACK, &body, |_, _| {}) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             result => result?,
         }
@@ -72,10 +72,10 @@ fn parse(tuple: &[u8]) -> Option<Connection> {
     let mut ports = [None; 2];
     let mut protocol = None;
     let port = |data: &[u8]| data.first_chunk().copied().map(u16::from_be_bytes);
-    each(tuple, |part, attributes| {
-        each(attributes, |kind, data| match (part, kind) {
-            (CTA_TUPLE_IP, CTA_IP_V4_SRC) => addresses[0] = ip(data),
-            (CTA_TUPLE_IP, CTA_IP_V4_DST) => addresses[1] = ip(data),
+    for_each_attribute(tuple, |part, attributes| {
+        for_each_attribute(attributes, |kind, data| match (part, kind) {
+            (CTA_TUPLE_IP, CTA_IP_V4_SRC) => addresses[0] = parse_ip(data),
+            (CTA_TUPLE_IP, CTA_IP_V4_DST) => addresses[1] = parse_ip(data),
             (CTA_TUPLE_PROTO, CTA_PROTO_NUM) => protocol = data.first().copied(),
             (CTA_TUPLE_PROTO, CTA_PROTO_SRC_PORT | CTA_PROTO_ICMP_ID) => ports[0] = port(data),
             (CTA_TUPLE_PROTO, CTA_PROTO_DST_PORT) => ports[1] = port(data),

@@ -1,5 +1,5 @@
-//! Interfaces that go: no packet passes any more, and their names are free at once, but it takes the kernel some 30 milliseconds to delete one. So
-//! that happens on a thread of its own, and nobody waits for it.
+//! Deletes interfaces in the background, because the kernel needs about 30 ms for each. A queued interface is
+//! set down and renamed immediately, which stops its traffic and frees its name.
 
 use std::{
     collections::BTreeSet,
@@ -12,77 +12,82 @@ use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 
 use super::{
     links::Links,
-    netlink::{Netlink, unless_gone},
+    netlink::{Netlink, ignore_enodev},
 };
 
-/// The kernel deletes several almost as fast as one. While it deletes too many, nobody else gets anything done.
-const AT_ONCE: usize = 8;
+/// The kernel deletes a batch almost as fast as one interface, but a large batch blocks other network
+/// configuration.
+const BATCH_SIZE: usize = 8;
 
-/// Interfaces that are going.
+/// Interfaces that are pending deletion.
 #[derive(Debug, Default)]
 pub(super) struct DeletionQueue {
-    /// By their indices, until the kernel says that they are gone.
-    pub(super) buried: BTreeSet<u32>,
-    waiting: Vec<u32>,
-    digger: Option<JoinHandle<()>>,
+    /// The indexes of all queued interfaces, until the kernel reports them as deleted.
+    pub(super) deleting: BTreeSet<u32>,
+    /// The indexes not yet handed to a worker.
+    queued: Vec<u32>,
+    worker: Option<JoinHandle<()>>,
 }
 
 impl DeletionQueue {
-    /// Stops an interface, and returns its new name. It is deleted by [`DeletionQueue::dig`].
-    pub(super) fn bury(&mut self, kernel: &mut Netlink, index: u32) -> io::Result<String> {
-        let mut change = |link| unless_gone(kernel.order(RouteNetlinkMessage::SetLink(link), 0));
-        // Older kernels rename no interface that is up.
+    /// Sets an interface down, renames it and queues it for [`DeletionQueue::start_worker`]. Returns its new
+    /// name.
+    pub(super) fn enqueue(&mut self, netlink: &mut Netlink, index: u32) -> io::Result<String> {
+        let mut change = |link| ignore_enodev(netlink.execute(RouteNetlinkMessage::SetLink(link), 0));
+        // Older kernels cannot rename an interface that is up.
         change(LinkUnspec::new_with_index(index).down().build())?;
         let name = format!("pnx{index:x}");
         change(LinkUnspec::new_with_index(index).name(name.as_str()).build())?;
-        self.buried.insert(index);
-        self.waiting.push(index);
+        self.deleting.insert(index);
+        self.queued.push(index);
         Ok(name)
     }
 
-    /// Deletes what was buried, beside everything else. `mark` is a group that no other interface is in.
-    pub(super) fn dig(&mut self, mark: u32) -> io::Result<()> {
-        if self.waiting.is_empty() || self.digger.as_ref().is_some_and(|digger| !digger.is_finished()) {
+    /// Starts a thread that deletes the queued interfaces, unless one is running. No other interface may be
+    /// in `deletion_group`.
+    pub(super) fn start_worker(&mut self, deletion_group: u32) -> io::Result<()> {
+        if self.queued.is_empty() || self.worker.as_ref().is_some_and(|worker| !worker.is_finished()) {
             return Ok(());
         }
-        let (mut kernel, waiting) = (Netlink::open()?, mem::take(&mut self.waiting));
+        let mut netlink = Netlink::open()?;
+        let queued = mem::take(&mut self.queued);
         let work = move || {
-            for some in waiting.chunks(AT_ONCE) {
-                if let Err(error) = delete(&mut kernel, some, mark) {
+            for batch in queued.chunks(BATCH_SIZE) {
+                if let Err(error) = delete(&mut netlink, batch, deletion_group) {
                     tracing::warn!(error = %chain(&error), "could not remove unused interfaces");
                 }
             }
         };
-        self.digger = Some(thread::Builder::new().name("graves".to_owned()).spawn(work)?);
+        self.worker = Some(thread::Builder::new().name("graves".to_owned()).spawn(work)?);
         Ok(())
     }
 
-    /// Waits until everything that was buried is deleted. Returns whether there was anything.
-    pub(super) fn wait(&mut self, mark: u32) -> io::Result<bool> {
-        let mut is_any = false;
+    /// Waits until all queued interfaces are deleted. Returns whether there were any.
+    pub(super) fn wait(&mut self, deletion_group: u32) -> io::Result<bool> {
+        let mut had_work = false;
         loop {
-            if let Some(digger) = self.digger.take() {
-                is_any = true;
-                digger.join().map_err(|_panic| io::Error::other("the thread has panicked"))?;
+            if let Some(worker) = self.worker.take() {
+                had_work = true;
+                worker.join().map_err(|_panic| io::Error::other("the thread has panicked"))?;
             }
-            if self.waiting.is_empty() {
-                return Ok(is_any);
+            if self.queued.is_empty() {
+                return Ok(had_work);
             }
-            self.dig(mark)?;
+            self.start_worker(deletion_group)?;
         }
     }
 
-    /// Forgets what is gone.
-    pub(super) fn learn(&mut self, links: &Links) {
-        self.buried.retain(|index| links.has(*index));
+    /// Stops tracking interfaces that no longer exist.
+    pub(super) fn prune(&mut self, links: &Links) {
+        self.deleting.retain(|index| links.contains(*index));
     }
 }
 
-fn delete(kernel: &mut Netlink, some: &[u32], mark: u32) -> io::Result<()> {
-    for index in some {
-        let marked = LinkUnspec::new_with_index(*index).link_group(mark).build();
-        unless_gone(kernel.order(RouteNetlinkMessage::SetLink(marked), 0))?;
+fn delete(netlink: &mut Netlink, batch: &[u32], deletion_group: u32) -> io::Result<()> {
+    for index in batch {
+        let set_group = LinkUnspec::new_with_index(*index).link_group(deletion_group).build();
+        ignore_enodev(netlink.execute(RouteNetlinkMessage::SetLink(set_group), 0))?;
     }
-    let all = LinkUnspec::new_with_index(0).link_group(mark).build();
-    unless_gone(kernel.order(RouteNetlinkMessage::DelLink(all), 0))
+    let whole_group = LinkUnspec::new_with_index(0).link_group(deletion_group).build();
+    ignore_enodev(netlink.execute(RouteNetlinkMessage::DelLink(whole_group), 0))
 }

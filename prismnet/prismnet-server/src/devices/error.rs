@@ -1,10 +1,10 @@
-//! Errors in attaching a port.
+//! Errors from setting up interfaces.
 
 use std::io;
 
 use ipnet::IpNet;
 
-/// Why a port is not plugged in.
+/// The reason that a port or another interface could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DeviceError {
     #[error("there is no network namespace {0}; the port is plugged in when it exists")]
@@ -12,35 +12,35 @@ pub(crate) enum DeviceError {
     #[error("{0} is not a network namespace")]
     NotNamespace(String),
     #[error("the network namespace {0} cannot be entered; that needs CAP_SYS_ADMIN")]
-    Closed(String, #[source] io::Error),
-    /// In the namespace.
+    EnterNamespace(String, #[source] io::Error),
+    /// The name is taken in the guest's namespace.
     #[error(
         "the network namespace has another interface that is called {0}; rename or delete that, or plug the port in under another name"
     )]
     NameInUse(String),
-    /// On the machine.
+    /// The name is taken on the host.
     #[error(
         "the node has another interface that is called {0}, which is not PrismNET's; rename or delete it"
     )]
-    NotOurs(String),
-    /// Two of them cannot have the same one.
+    ForeignInterface(String),
+    /// Two ports request the same device name.
     #[error("another port is plugged in as {0} here; give one of them another device")]
-    Twice(String),
+    DuplicateDevice(String),
     #[error("cannot create the interface {0}; that needs CAP_NET_ADMIN, and {1} in the kernel")]
-    Make(String, &'static str, #[source] io::Error),
+    Create(String, &'static str, #[source] io::Error),
     #[error(
         "nodes cannot exchange packets, because another VXLAN interface has UDP port {0} here; delete that, or set node.vxlan_port on all nodes"
     )]
     NoOverlay(u16, #[source] io::Error),
     #[error("the interface {0} is a member of {1}; name {1} in node.physical")]
-    Member(String, String),
+    HasMaster(String, String),
     #[error("could not set up NAT, which needs the package nftables")]
     Nat(#[source] io::Error),
-    /// Packets that come by it would be the machine's own business.
+    /// Attaching the program failed. If the interface were up, its packets would reach the host's stack.
     #[error("the interface stays closed")]
     NoProgram(#[source] prismnet_ebpf::Error),
     #[error("the interface {0} cannot be changed")]
-    Change(String, #[source] io::Error),
+    Configure(String, #[source] io::Error),
     #[error("the interface {0} cannot have the address {1}")]
     Address(String, IpNet, #[source] io::Error),
     #[error("the interface {0} cannot have a route to {1}")]
@@ -50,5 +50,5 @@ pub(crate) enum DeviceError {
     )]
     NoInterface(String, String),
     #[error("the node has no interface configured for the physical network {0}; set node.physical")]
-    NoWayOut(String),
+    NoUplink(String),
 }

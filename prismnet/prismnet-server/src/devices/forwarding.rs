@@ -18,15 +18,16 @@ const FOR_NAT: &str = "2\n";
 #[derive(Debug, Default)]
 pub(super) struct Forwarding {
     pub(super) interfaces: BTreeSet<u32>,
-    /// The settings that are still off.
+    /// The paths of the sysctls that are still off.
     pending: Vec<PathBuf>,
 }
 
 impl Forwarding {
-    /// Finds the interfaces at which replies can arrive, among the routed ones and those of an earlier search.
-    pub(super) fn find(kernel: &mut Netlink, earlier: &BTreeSet<u32>) -> io::Result<Self> {
+    /// Finds the interfaces at which replies can arrive, among the routed ones and those of an earlier
+    /// search.
+    pub(super) fn find(netlink: &mut Netlink, earlier: &BTreeSet<u32>) -> io::Result<Self> {
         let mut candidates = earlier.clone();
-        for route in routes::read(kernel)? {
+        for route in routes::read(netlink)? {
             if route.kind == RTN_UNICAST && route.destination.addr().is_ipv4() {
                 candidates.extend(route.interfaces);
             }
@@ -34,7 +35,7 @@ impl Forwarding {
         let mut forwarding = Self::default();
         for index in candidates {
             // The interface may have been deleted since.
-            let Ok(link) = Link::at(kernel, index) else { continue };
+            let Ok(link) = Link::find_by_index(netlink, index) else { continue };
             let path = PathBuf::from(SETTINGS).join(link.name).join("forwarding");
             match fs::read_to_string(&path).as_deref() {
                 Ok(OFF) => forwarding.pending.push(path),

@@ -1,4 +1,4 @@
-//! The interfaces that the machine has, as the kernel tells it.
+//! A cache of the node's interfaces, filled from netlink dumps and events.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,11 +14,11 @@ use rtnetlink::{
     },
 };
 
-use super::netlink::{Netlink, each, number};
+use super::netlink::{Netlink, for_each_attribute, parse_u32};
 
 const RTM_NEWLINK: u16 = 16;
 const RTM_DELLINK: u16 = 17;
-/// `struct ifinfomsg`.
+/// The size of `struct ifinfomsg`.
 const HEAD_BYTES: usize = 16;
 const IFLA_IFNAME: u16 = 3;
 const IFLA_MTU: u16 = 4;
@@ -35,29 +35,29 @@ const IFLA_VXLAN_PORT: u16 = 15;
 pub(super) struct Link {
     pub(super) index: u32,
     pub(super) name: String,
-    /// What the kernel calls its kind; empty: it is a network card.
+    /// The link type, such as `veth`. Empty for a physical device.
     pub(super) kind: String,
     pub(super) mtu: u32,
-    /// By which machines know their own.
+    /// The link group, by which a node recognizes its own interfaces.
     pub(super) group: u32,
     pub(super) is_up: bool,
-    /// The interface at the other end of a pair, or below it.
-    pub(super) other: Option<u32>,
+    /// The index of the veth peer or of the parent interface.
+    pub(super) peer_or_parent: Option<u32>,
     /// The bridge or bond that it is a member of.
     pub(super) master: Option<u32>,
     pub(super) vxlan_port: Option<u16>,
 }
 
-/// What has happened to interfaces.
+/// Accumulated link notifications.
 #[derive(Debug, Default)]
 pub(crate) struct LinkEvents {
-    /// As they are now, by their indices; `None`: it is gone.
+    /// The latest state by interface index. `None` means deleted.
     links: BTreeMap<u32, Option<Link>>,
-    /// Some of it was lost.
-    is_partial: bool,
+    /// Whether events were lost.
+    has_overflowed: bool,
 }
 
-/// All interfaces.
+/// All interfaces, by index and by name.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     by_index: BTreeMap<u32, Link>,
@@ -65,23 +65,23 @@ pub(super) struct Links {
 }
 
 impl Link {
-    /// Reads what a message says of an interface; `None`: it is about something else, such as a port of a bridge.
-    fn read(body: &[u8]) -> Option<Self> {
-        let head =
-            LinkHeader::parse(body).ok().filter(|head| head.interface_family == AddressFamily::Unspec)?;
-        let is_up = head.flags.contains(LinkFlags::Up);
-        let mut link = Self { index: head.index, is_up, ..Self::default() };
-        each(body.get(HEAD_BYTES..)?, |kind, data| match kind {
-            IFLA_IFNAME => link.name = text(data),
-            IFLA_MTU => link.mtu = number(data).unwrap_or_default(),
-            IFLA_LINK => link.other = number(data),
-            IFLA_MASTER => link.master = number(data),
-            IFLA_GROUP => link.group = number(data).unwrap_or_default(),
-            IFLA_LINKINFO => each(data, |part, data| {
+    /// Parses a link message. Returns `None` for other families, such as a bridge port's message.
+    fn parse(body: &[u8]) -> Option<Self> {
+        let header =
+            LinkHeader::parse(body).ok().filter(|header| header.interface_family == AddressFamily::Unspec)?;
+        let is_up = header.flags.contains(LinkFlags::Up);
+        let mut link = Self { index: header.index, is_up, ..Self::default() };
+        for_each_attribute(body.get(HEAD_BYTES..)?, |kind, data| match kind {
+            IFLA_IFNAME => link.name = parse_string(data),
+            IFLA_MTU => link.mtu = parse_u32(data).unwrap_or_default(),
+            IFLA_LINK => link.peer_or_parent = parse_u32(data),
+            IFLA_MASTER => link.master = parse_u32(data),
+            IFLA_GROUP => link.group = parse_u32(data).unwrap_or_default(),
+            IFLA_LINKINFO => for_each_attribute(data, |part, data| {
                 if part == IFLA_INFO_KIND {
-                    link.kind = text(data);
+                    link.kind = parse_string(data);
                 } else if part == IFLA_INFO_DATA && link.kind == "vxlan" {
-                    each(data, |setting, data| {
+                    for_each_attribute(data, |setting, data| {
                         if setting == IFLA_VXLAN_PORT {
                             link.vxlan_port = data.first_chunk().copied().map(u16::from_be_bytes);
                         }
@@ -93,81 +93,82 @@ impl Link {
         Some(link)
     }
 
-    /// The interface of this name.
-    pub(super) fn find(kernel: &mut Netlink, name: &str) -> io::Result<Self> {
-        Self::ask(kernel, LinkUnspec::new_with_name(name).build())
+    /// Queries an interface by name.
+    pub(super) fn find(netlink: &mut Netlink, name: &str) -> io::Result<Self> {
+        Self::query(netlink, LinkUnspec::new_with_name(name).build())
     }
 
-    /// The interface with this index.
-    pub(super) fn at(kernel: &mut Netlink, index: u32) -> io::Result<Self> {
-        Self::ask(kernel, LinkUnspec::new_with_index(index).build())
+    /// Queries an interface by index.
+    pub(super) fn find_by_index(netlink: &mut Netlink, index: u32) -> io::Result<Self> {
+        Self::query(netlink, LinkUnspec::new_with_index(index).build())
     }
 
-    fn ask(kernel: &mut Netlink, which: LinkMessage) -> io::Result<Self> {
-        let question = RouteNetlinkMessage::GetLink(which);
-        let mut found = None;
-        kernel.ask(question, NLM_F_ACK, |_, body| found = Self::read(body))?;
-        found.ok_or_else(|| io::ErrorKind::NotFound.into())
+    fn query(netlink: &mut Netlink, selector: LinkMessage) -> io::Result<Self> {
+        let request = RouteNetlinkMessage::GetLink(selector);
+        let mut link = None;
+        netlink.query(request, NLM_F_ACK, |_, body| link = Self::parse(body))?;
+        link.ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
-/// A text, which ends with a zero.
-fn text(data: &[u8]) -> String {
+/// Decodes a NUL-terminated string.
+fn parse_string(data: &[u8]) -> String {
     String::from_utf8_lossy(data.split(|byte| *byte == 0).next().unwrap_or_default()).into_owned()
 }
 
 impl LinkEvents {
-    /// Whether there is something that nobody has known.
-    pub(super) fn is_new(&self, links: &Links) -> bool {
+    /// Returns whether the events differ from the cache, or some were lost.
+    pub(super) fn differs_from(&self, links: &Links) -> bool {
         let is_known = |(index, link): (&u32, &Option<Link>)| links.by_index.get(index) == link.as_ref();
-        self.is_partial || !self.links.iter().all(is_known)
+        self.has_overflowed || !self.links.iter().all(is_known)
     }
 
-    /// Takes all that there is from one that listens.
-    pub(super) fn hear(&mut self, kernel: &mut Netlink) -> io::Result<()> {
+    /// Reads all pending events from a subscribed socket.
+    pub(super) fn read_pending(&mut self, netlink: &mut Netlink) -> io::Result<()> {
         loop {
-            match kernel.receive(|_, kind, body| self.note(kind, body)) {
+            match netlink.receive(|_, kind, body| self.record(kind, body)) {
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-                // There was no room for more (ENOBUFS).
-                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => self.is_partial = true,
+                // The socket buffer overflowed.
+                Err(error) if error.raw_os_error() == Some(nix::libc::ENOBUFS) => self.has_overflowed = true,
                 Err(error) => return Err(error),
             }
         }
     }
 
-    fn note(&mut self, kind: u16, body: &[u8]) {
-        let Some(link) = Link::read(body) else { return };
-        let (index, is_there) = (link.index, kind == RTM_NEWLINK);
-        if is_there || kind == RTM_DELLINK {
-            self.links.insert(index, is_there.then_some(link));
+    fn record(&mut self, kind: u16, body: &[u8]) {
+        let Some(link) = Link::parse(body) else { return };
+        let index = link.index;
+        let exists = kind == RTM_NEWLINK;
+        if exists || kind == RTM_DELLINK {
+            self.links.insert(index, exists.then_some(link));
         }
     }
 }
 
 impl Links {
-    /// Asks for all of them, which takes some milliseconds for each thousand.
-    pub(super) fn read(kernel: &mut Netlink) -> io::Result<Self> {
+    /// Dumps all interfaces, which takes a few milliseconds per thousand.
+    pub(super) fn read(netlink: &mut Netlink) -> io::Result<Self> {
         let without_statistics = LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]);
-        let question = LinkUnspec::new_with_index(0).append_extra_attribute(without_statistics).build();
+        let request = LinkUnspec::new_with_index(0).append_extra_attribute(without_statistics).build();
         let mut links = Self::default();
-        kernel.list(RouteNetlinkMessage::GetLink(question), |_, body| {
-            if let Some(link) = Link::read(body) {
+        netlink.dump(RouteNetlinkMessage::GetLink(request), |_, body| {
+            if let Some(link) = Link::parse(body) {
                 links.put(link);
             }
         })?;
         Ok(links)
     }
 
-    /// Takes over what has happened. Returns whether the rest has to be asked for.
-    pub(super) fn learn(&mut self, news: LinkEvents) -> bool {
-        for (index, link) in news.links {
+    /// Applies events. Returns whether some were lost, so that a full reload is needed.
+    pub(super) fn apply_events(&mut self, events: LinkEvents) -> bool {
+        for (index, link) in events.links {
             match link {
                 Some(link) => self.put(link),
                 None => self.remove(index),
             }
         }
-        news.is_partial
+        events.has_overflowed
     }
 
     pub(super) fn put(&mut self, link: Link) {
@@ -176,15 +177,14 @@ impl Links {
         self.by_index.insert(link.index, link);
     }
 
-    /// Notes that an interface is called so now, and not up.
+    /// Records that an interface was renamed and set down.
     pub(super) fn rename(&mut self, index: u32, name: String) {
         if let Some(link) = self.by_index.get(&index).cloned() {
             self.put(Link { name, is_up: false, ..link });
         }
     }
 
-    /// Notes that an interface is up now.
-    pub(super) fn raise(&mut self, index: u32) {
+    pub(super) fn mark_up(&mut self, index: u32) {
         if let Some(link) = self.by_index.get_mut(&index) {
             link.is_up = true;
         }
@@ -198,7 +198,7 @@ impl Links {
         }
     }
 
-    pub(super) fn named(&self, name: &str) -> Option<&Link> {
+    pub(super) fn get_by_name(&self, name: &str) -> Option<&Link> {
         self.by_index.get(self.by_name.get(name)?)
     }
 
@@ -210,7 +210,7 @@ impl Links {
         self.by_index.get(&index).is_some_and(|link| link.is_up)
     }
 
-    pub(super) fn has(&self, index: u32) -> bool {
+    pub(super) fn contains(&self, index: u32) -> bool {
         self.by_index.contains_key(&index)
     }
 }
@@ -220,27 +220,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn interface_is_known_by_its_last_name_until_it_is_gone() {
+    fn name_lookup_tracks_renames_and_deletions() {
         let mut links = Links::default();
         let link = |name: &str| Link { index: 7, name: name.to_owned(), ..Link::default() };
-        let news = |link| LinkEvents { links: BTreeMap::from([(7, link)]), is_partial: false };
-        assert!(news(Some(link("old"))).is_new(&links));
-        links.learn(news(Some(link("old"))));
-        assert!(!news(Some(link("old"))).is_new(&links));
-        links.learn(news(Some(link("new"))));
-        assert!(links.named("old").is_none() && links.named("new").is_some());
-        // Somebody else gets the name before it is known that the first one is gone.
+        let events = |link| LinkEvents { links: BTreeMap::from([(7, link)]), has_overflowed: false };
+        assert!(events(Some(link("old"))).differs_from(&links));
+        links.apply_events(events(Some(link("old"))));
+        assert!(!events(Some(link("old"))).differs_from(&links));
+        links.apply_events(events(Some(link("new"))));
+        assert!(links.get_by_name("old").is_none() && links.get_by_name("new").is_some());
+        // Another interface takes the name before the first one's deletion is reported.
         links.put(Link { index: 8, ..link("new") });
-        links.learn(news(None));
-        assert!(links.named("new").is_some_and(|link| link.index == 8) && !links.has(7));
+        links.apply_events(events(None));
+        assert!(links.get_by_name("new").is_some_and(|link| link.index == 8) && !links.contains(7));
     }
 
     #[test]
-    fn loopback_is_found_by_its_name_and_among_all() {
-        let mut kernel = Netlink::open().unwrap();
-        let loopback = Link::find(&mut kernel, "lo").unwrap();
+    fn loopback_is_found_by_query_and_dump() {
+        let mut netlink = Netlink::open().unwrap();
+        let loopback = Link::find(&mut netlink, "lo").unwrap();
         assert_eq!((loopback.index, loopback.name.as_str(), loopback.kind.as_str()), (1, "lo", ""));
-        assert_eq!(Links::read(&mut kernel).unwrap().named("lo"), Some(&loopback));
-        assert!(Link::find(&mut kernel, "pnm-nobody").is_err());
+        assert_eq!(Links::read(&mut netlink).unwrap().get_by_name("lo"), Some(&loopback));
+        assert!(Link::find(&mut netlink, "pnm-missing").is_err());
     }
 }

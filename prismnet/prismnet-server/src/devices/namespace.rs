@@ -1,6 +1,7 @@
-//! The end of a port that is in a network namespace: an interface with the port's addresses and routes.
+//! Configures a port's interface inside a network namespace with the port's addresses and routes.
 //!
-//! What others have given to the interface stays, such as another name: addresses and routes of PrismNET's are marked, and only those ever go.
+//! External changes, such as a rename, are preserved. PrismNET marks its own addresses and routes, and
+//! removes only those.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -23,130 +24,138 @@ use super::{
     links::{Link, Links},
     netlink::Netlink,
 };
-use crate::plan::Plug;
+use crate::plan::LocalPort;
 
-/// A network namespace that is open.
+/// An open handle to a network namespace.
 #[derive(Debug)]
 pub(super) struct Namespace {
     file: File,
     path: String,
 }
 
-/// Which namespace it is, whatever its file is called.
+/// A namespace's device and inode numbers, which identify it regardless of its path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Identity(u64, u64);
+pub(super) struct NamespaceId(u64, u64);
 
-/// Which namespace a file leads to at the moment; `None`: to none.
-pub(super) fn identity(path: &str) -> Option<Identity> {
-    fs::metadata(path).ok().map(|about| Identity(about.dev(), about.ino()))
+/// Returns the identity of the namespace currently at `path`, or `None` if the path cannot be read.
+pub(super) fn identity(path: &str) -> Option<NamespaceId> {
+    fs::metadata(path).ok().map(|metadata| NamespaceId(metadata.dev(), metadata.ino()))
 }
 
 impl Namespace {
     /// Opens a namespace by its file.
     pub(super) fn open(path: &str) -> Result<Self, DeviceError> {
-        // Whatever else the file may be, such as a pipe that nobody writes to, no other port waits for it.
-        let opened = OpenOptions::new().read(true).custom_flags(nix::libc::O_NONBLOCK).open(path);
-        let opened = opened.map_err(|error| match error.kind() {
+        // Open without blocking, so that a path to a FIFO cannot stall the other ports.
+        let file = OpenOptions::new().read(true).custom_flags(nix::libc::O_NONBLOCK).open(path);
+        let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => DeviceError::NoNamespace(path.to_owned()),
-            _ => DeviceError::Closed(path.to_owned(), error),
+            _ => DeviceError::EnterNamespace(path.to_owned(), error),
         });
-        Ok(Self { file: opened?, path: path.to_owned() })
+        Ok(Self { file: file?, path: path.to_owned() })
     }
 
-    /// Makes one that is there for as long as this is. `place` is what people are told of it.
-    pub(super) fn create(place: &str) -> io::Result<Self> {
-        let creator = thread::Builder::new().name("namespace".to_owned()).spawn(|| {
+    /// Creates a namespace that lives as long as the handle. `label` stands for its path in error messages.
+    pub(super) fn create(label: &str) -> io::Result<Self> {
+        let worker = thread::Builder::new().name("namespace".to_owned()).spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             File::open("/proc/thread-self/ns/net")
         })?;
-        let created =
-            creator.join().unwrap_or_else(|_panic| Err(io::Error::other("the thread has panicked")));
-        Ok(Self { file: created?, path: place.to_owned() })
+        let file = worker.join().unwrap_or_else(|_panic| Err(io::Error::other("the thread has panicked")));
+        Ok(Self { file: file?, path: label.to_owned() })
     }
 
-    /// By which the kernel is told where to put an interface.
+    /// Returns the file descriptor used to move an interface into the namespace.
     pub(super) fn descriptor(&self) -> RawFd {
         self.file.as_raw_fd()
     }
 
-    /// Does something on a thread that has entered the namespace, and ends.
-    pub(super) fn visit<T: Send>(
+    /// Runs `work` on a temporary thread inside the namespace.
+    pub(super) fn run_inside<T: Send>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> Result<T, DeviceError> {
-        let visited = thread::scope(|scope| {
-            let visitor = thread::Builder::new().name("namespace".to_owned());
-            let visitor = visitor.spawn_scoped(scope, || {
+        let result = thread::scope(|scope| {
+            let worker = thread::Builder::new().name("namespace".to_owned());
+            let worker = worker.spawn_scoped(scope, || {
                 setns(&self.file, CloneFlags::CLONE_NEWNET)?;
                 work()
             })?;
-            visitor.join().unwrap_or_else(|_panic| Err(io::Error::other("the thread has panicked")))
+            worker.join().unwrap_or_else(|_panic| Err(io::Error::other("the thread has panicked")))
         });
-        visited.map_err(|error| match error.kind() {
+        result.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => DeviceError::NotNamespace(self.path.clone()),
-            _ => DeviceError::Closed(self.path.clone(), error),
+            _ => DeviceError::EnterNamespace(self.path.clone(), error),
         })
     }
 
-    /// Whether the other end of an interface of the machine is there.
-    pub(super) fn has(&self, interface: &str, other: u32) -> Result<bool, DeviceError> {
-        let mut kernel = self.visit(Netlink::open)?;
-        Ok(end(&mut kernel, interface, other).is_ok())
+    /// Returns whether the namespace contains the veth peer of the host interface `host_index`.
+    pub(super) fn has_peer(&self, interface: &str, host_index: u32) -> Result<bool, DeviceError> {
+        let mut netlink = self.run_inside(Netlink::open)?;
+        Ok(find_peer(&mut netlink, interface, host_index).is_ok())
     }
 
-    /// Gives the interface that is the other end of one of the machine's all that the port has, and puts it up.
-    pub(super) fn settle(&self, interface: &str, other: u32, plug: &Plug) -> Result<(), DeviceError> {
-        let mut kernel = self.visit(Netlink::open)?;
-        let failed = |error| DeviceError::Change(interface.to_owned(), error);
-        let link = end(&mut kernel, interface, other).map_err(failed)?;
+    /// Gives the veth peer of `host_index` the port's MAC address, MTU, addresses and routes, and brings it
+    /// up.
+    pub(super) fn configure_peer(
+        &self,
+        interface: &str,
+        host_index: u32,
+        plug: &LocalPort,
+    ) -> Result<(), DeviceError> {
+        let mut netlink = self.run_inside(Netlink::open)?;
+        let configure_error = |error| DeviceError::Configure(interface.to_owned(), error);
+        let link = find_peer(&mut netlink, interface, host_index).map_err(configure_error)?;
         let change = LinkUnspec::new_with_index(link.index).address(plug.mac.0.to_vec()).mtu(plug.mtu.into());
-        kernel.order(RouteNetlinkMessage::SetLink(change.build()), 0).map_err(failed)?;
-        let had = addressing::addresses(&mut kernel, link.index).map_err(failed)?;
-        for address in plug.addresses.difference(&had) {
-            let refused = |error| DeviceError::Address(interface.to_owned(), *address, error);
-            match addressing::add_address(&mut kernel, link.index, *address) {
-                // Somebody has switched IPv6 off for whatever comes into the namespace, as Docker does.
+        netlink.execute(RouteNetlinkMessage::SetLink(change.build()), 0).map_err(configure_error)?;
+        let existing = addressing::addresses(&mut netlink, link.index).map_err(configure_error)?;
+        for address in plug.addresses.difference(&existing) {
+            let address_error = |error| DeviceError::Address(interface.to_owned(), *address, error);
+            match addressing::add_address(&mut netlink, link.index, *address) {
+                // IPv6 is disabled by default in this namespace, as in Docker's.
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied && is_ipv6(*address) => {
                     self.allow_ipv6(interface)?;
-                    addressing::add_address(&mut kernel, link.index, *address).map_err(refused)?;
+                    addressing::add_address(&mut netlink, link.index, *address).map_err(address_error)?;
                 }
-                added => added.map_err(refused)?,
+                result => result.map_err(address_error)?,
             }
         }
-        for address in had.difference(&plug.addresses) {
-            addressing::remove_address(&mut kernel, link.index, *address).map_err(failed)?;
+        for address in existing.difference(&plug.addresses) {
+            addressing::remove_address(&mut netlink, link.index, *address).map_err(configure_error)?;
         }
         let up = LinkUnspec::new_with_index(link.index).up().build();
-        kernel.order(RouteNetlinkMessage::SetLink(up), 0).map_err(failed)?;
-        let had = addressing::routes(&mut kernel, link.index).map_err(failed)?;
-        for (destination, next_hop) in had.iter().filter(|(to, _)| !plug.routes.contains_key(*to)) {
-            addressing::remove_route(&mut kernel, link.index, *destination, *next_hop).map_err(failed)?;
+        netlink.execute(RouteNetlinkMessage::SetLink(up), 0).map_err(configure_error)?;
+        let existing = addressing::routes(&mut netlink, link.index).map_err(configure_error)?;
+        for (destination, next_hop) in existing.iter().filter(|(to, _)| !plug.routes.contains_key(*to)) {
+            addressing::remove_route(&mut netlink, link.index, *destination, *next_hop)
+                .map_err(configure_error)?;
         }
         for (destination, next_hop) in &plug.routes {
-            if had.get(destination) != Some(next_hop) {
-                let refused = |error| DeviceError::Route(interface.to_owned(), *destination, error);
-                addressing::put_route(&mut kernel, link.index, *destination, *next_hop).map_err(refused)?;
+            if existing.get(destination) != Some(next_hop) {
+                let route_error = |error| DeviceError::Route(interface.to_owned(), *destination, error);
+                addressing::put_route(&mut netlink, link.index, *destination, *next_hop)
+                    .map_err(route_error)?;
             }
         }
         Ok(())
     }
 
     fn allow_ipv6(&self, interface: &str) -> Result<(), DeviceError> {
-        let switch = Path::new("/proc/sys/net/ipv6/conf").join(interface).join("disable_ipv6");
-        // If that does not help, the next attempt says what is wrong.
-        self.visit(|| {
-            drop(fs::write(switch, "0"));
+        let sysctl = Path::new("/proc/sys/net/ipv6/conf").join(interface).join("disable_ipv6");
+        // Ignore errors: the caller's retry reports any remaining problem.
+        self.run_inside(|| {
+            drop(fs::write(sysctl, "0"));
             Ok(())
         })
     }
 }
 
-/// The other end of an interface of the machine. Should there be several that look so, it is the one that is called as it was.
-pub(super) fn end(kernel: &mut Netlink, interface: &str, other: u32) -> io::Result<Link> {
-    let links = Links::read(kernel)?;
-    let ends = links.all().filter(|link| link.kind == "veth" && link.other == Some(other));
-    let end = ends.max_by_key(|link| link.name == interface);
-    end.cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
+/// Finds the veth peer of the host interface `host_index`. If several links match, prefers the one named
+/// `interface`.
+pub(super) fn find_peer(netlink: &mut Netlink, interface: &str, host_index: u32) -> io::Result<Link> {
+    let links = Links::read(netlink)?;
+    let peers = links.all().filter(|link| link.kind == "veth" && link.peer_or_parent == Some(host_index));
+    let peer = peers.max_by_key(|link| link.name == interface);
+    peer.cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
 fn is_ipv6(address: IpNet) -> bool {

@@ -1,7 +1,8 @@
 //! Outbound NAT through the node's own address.
 //!
-//! The program gives all guests one address on a link to the node, which forwards and masquerades that like any other traffic. So the node's routes
-//! apply, and networks with the same addresses never meet in its connection tracking.
+//! The program translates all guests to one address on a link to the node, which forwards and masquerades it
+//! like any other traffic. The node's routes therefore apply, and overlapping networks never collide in its
+//! connection tracking.
 
 use std::{
     collections::BTreeSet,
@@ -15,7 +16,7 @@ use ipnet::IpNet;
 use prismnet_fabric::reserved::NAT_NETWORK;
 
 use super::{
-    OWN_MTU,
+    INTERNAL_MTU,
     forwarding::{self, Forwarding},
     host,
     netlink::Netlink,
@@ -23,16 +24,16 @@ use super::{
 use crate::plan::hosts::{self, NAT_GUESTS, NAT_HOST};
 
 /// The program's end of the link.
-pub(crate) const TO_NAT: &str = "pn-nat";
-/// Firewall rules that somebody has flushed are back after this time.
+pub(crate) const NAT_LINK: &str = "pn-nat";
+/// How often to check for, and restore, flushed firewall rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LIST: &str = "list table ip prismnet";
 
 /// The node's side of NAT.
 #[derive(Debug, Default)]
 pub(super) struct Nat {
-    /// For which link it was last found complete, and when.
-    checked: Option<(u32, Instant)>,
+    /// The link index and time of the last successful check.
+    last_check: Option<(u32, Instant)>,
     /// The interfaces that forward only for NAT.
     restricted: BTreeSet<u32>,
     /// The installed rules, and how `nft` lists them.
@@ -41,15 +42,15 @@ pub(super) struct Nat {
 }
 
 impl Nat {
-    /// Sets up whatever is missing.
-    pub(super) fn ensure(&mut self, kernel: &mut Netlink, link: u32, vxlan_port: u16) -> io::Result<()> {
-        if self.checked.is_some_and(|(known, at)| known == link && at.elapsed() < CHECK_INTERVAL) {
+    /// Sets up or repairs the link's address, the firewall rules and forwarding.
+    pub(super) fn ensure(&mut self, netlink: &mut Netlink, link: u32, vxlan_port: u16) -> io::Result<()> {
+        if self.last_check.is_some_and(|(index, time)| index == link && time.elapsed() < CHECK_INTERVAL) {
             return Ok(());
         }
-        let host_end = hosts::interface(NAT_NETWORK);
-        host::configure(kernel, host_end, IpNet::new_assert(NAT_HOST, 30), OWN_MTU)?;
+        let host_end = hosts::interface_index(NAT_NETWORK);
+        host::configure(netlink, host_end, IpNet::new_assert(NAT_HOST, 30), INTERNAL_MTU)?;
         self.restricted.insert(host_end);
-        let forwarding = Forwarding::find(kernel, &self.restricted)?;
+        let forwarding = Forwarding::find(netlink, &self.restricted)?;
         let rules = ruleset(vxlan_port, &forwarding.interfaces);
         let is_intact = run("nft", &[LIST]).is_ok_and(|listing| listing == self.listing);
         if !is_intact || rules != self.rules {
@@ -59,29 +60,34 @@ impl Nat {
         }
         forwarding.enable()?;
         self.restricted = forwarding.interfaces;
-        // Docker and ufw make iptables drop what no rule accepts. Where iptables does not work, neither does its policy.
+        // Docker and ufw set the iptables `FORWARD` policy to drop. Failure is harmless: without working
+        // iptables, no such policy applies.
         for direction in ["-i", "-o"] {
             if let Err(error) = iptables("-C", direction).or_else(|_missing| iptables("-A", direction)) {
                 tracing::debug!(%error, "iptables has no rule for NAT");
             }
         }
-        self.checked = Some((link, Instant::now()));
+        self.last_check = Some((link, Instant::now()));
         Ok(())
     }
 
     /// Disables forwarding, and then removes the rules that restrict it.
     pub(super) fn remove(&mut self) {
-        if self.checked.take().is_some() && forwarding::disable().is_ok() {
-            // Those that stay match no packet.
-            drop((run("nft", &["delete table ip prismnet"]), iptables("-D", "-i"), iptables("-D", "-o")));
+        if self.last_check.take().is_some() && forwarding::disable().is_ok() {
+            // Ignore errors: leftover rules match no packet.
+            drop(run("nft", &["delete table ip prismnet"]));
+            drop(iptables("-D", "-i"));
+            drop(iptables("-D", "-o"));
         }
     }
 }
 
-/// With the node's address, a guest's VXLAN packets would be trusted by other nodes. So would a load balancer's late reply to a packet
-/// from the VXLAN port. ICMP queries other than pings have no flow in the program, so they would escape the budget.
+/// Builds the nftables ruleset, which masquerades guests' traffic and drops these packets:
+/// - Packets to the VXLAN port, which other nodes would trust once they carry this node's address.
+/// - Packets from the VXLAN port, because a load balancer's late reply to one would be trusted too.
+/// - ICMP queries other than pings, which have no flow in the program and would escape the budget.
 fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
-    let host_end = hosts::interface(NAT_NETWORK);
+    let host_end = hosts::interface_index(NAT_NETWORK);
     let mut rules = format!(
         "add table ip prismnet; flush table ip prismnet; \
          add chain ip prismnet postrouting {{ type nat hook postrouting priority srcnat; }}; \
@@ -104,17 +110,15 @@ fn ruleset(vxlan_port: u16, restricted: &BTreeSet<u32>) -> String {
     rules
 }
 
-fn iptables(verb: &str, direction: &str) -> io::Result<Vec<u8>> {
-    run(
-        "iptables",
-        &["-w", "1", verb, "FORWARD", direction, &host::name(hosts::interface(NAT_NETWORK)), "-j", "ACCEPT"],
-    )
+fn iptables(command: &str, direction: &str) -> io::Result<Vec<u8>> {
+    let interface = host::name(hosts::interface_index(NAT_NETWORK));
+    run("iptables", &["-w", "1", command, "FORWARD", direction, &interface, "-j", "ACCEPT"])
 }
 
 fn run(program: &str, arguments: &[&str]) -> io::Result<Vec<u8>> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let folders = env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
-    let file = folders.map(|folder| folder.join(program)).find(|file| file.is_file());
+    let dirs = env::split_paths(&path).chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
+    let file = dirs.map(|dir| dir.join(program)).find(|file| file.is_file());
     let file = file.ok_or_else(|| io::Error::other(format!("{program} is not installed")))?;
     let output = Command::new(file).args(arguments).stdin(Stdio::null()).output()?;
     match output.status.success() {

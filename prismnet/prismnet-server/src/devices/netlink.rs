@@ -1,6 +1,7 @@
-//! Speaks with the kernel about interfaces, by rtnetlink(7): one question at a time, whose answer is there at once.
+//! A synchronous rtnetlink(7) client. It sends one request at a time, and the kernel replies immediately.
 //!
-//! Only those attributes are read that somebody needs: newer kernels have others, and thousands of interfaces have thousands of them.
+//! Callers parse only the attributes that they need, because newer kernels add unknown ones and a dump of
+//! thousands of interfaces has very many.
 
 use std::{
     fmt, io,
@@ -19,26 +20,26 @@ use rtnetlink::{
     },
 };
 
-/// The kernel cuts long answers into pieces that are shorter.
-const PIECE_BYTES_MAX: usize = 64 << 10;
+/// The kernel splits long replies into datagrams below this size.
+const DATAGRAM_BYTES_MAX: usize = 64 << 10;
 const HEADER_BYTES: usize = 16;
-/// `RTMGRP_LINK`: news of interfaces.
-const LINK_NEWS: u32 = 1;
+/// The multicast group for link events.
+const RTMGRP_LINK: u32 = 1;
 
-/// A line to the kernel, about the network namespace in which it was opened, whoever uses it later.
+/// A netlink socket. It stays bound to the network namespace in which it was opened, on any thread.
 pub(super) struct Netlink {
     socket: Socket,
-    number: u32,
-    answer: Vec<u8>,
+    sequence: u32,
+    buffer: Vec<u8>,
 }
 
 impl Netlink {
-    /// About the network namespace that the thread is in.
+    /// Opens a routing socket in this thread's network namespace.
     pub(super) fn open() -> io::Result<Self> {
         Self::connect(NETLINK_ROUTE)
     }
 
-    /// A socket for connection tracking.
+    /// Opens a socket for connection tracking.
     pub(super) fn netfilter() -> io::Result<Self> {
         Self::connect(NETLINK_NETFILTER)
     }
@@ -46,33 +47,33 @@ impl Netlink {
     fn connect(protocol: isize) -> io::Result<Self> {
         let socket = Socket::new(protocol)?;
         socket.connect(&SocketAddr::new(0, 0))?;
-        Ok(Self { socket, number: 0, answer: Vec::with_capacity(PIECE_BYTES_MAX) })
+        Ok(Self { socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES_MAX) })
     }
 
-    /// One that hears whenever an interface changes, and never waits.
+    /// Opens a non-blocking socket that is subscribed to link events.
     pub(super) fn listen() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
-        socket.bind(&SocketAddr::new(0, LINK_NEWS))?;
+        socket.bind(&SocketAddr::new(0, RTMGRP_LINK))?;
         socket.set_non_blocking(true)?;
-        Ok(Self { socket, number: 0, answer: Vec::with_capacity(PIECE_BYTES_MAX) })
+        Ok(Self { socket, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES_MAX) })
     }
 
-    /// Has the kernel do something.
-    pub(super) fn order(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
-        self.ask(message, NLM_F_ACK | flags, |_, _| {})
+    /// Sends a request and waits for its acknowledgement.
+    pub(super) fn execute(&mut self, message: RouteNetlinkMessage, flags: u16) -> io::Result<()> {
+        self.query(message, NLM_F_ACK | flags, |_, _| {})
     }
 
-    /// Asks for all that there are, and reads each answer's kind and body.
-    pub(super) fn list(
+    /// Requests a dump, and calls `read` with each message's type and body.
+    pub(super) fn dump(
         &mut self,
         message: RouteNetlinkMessage,
         read: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
-        self.ask(message, NLM_F_DUMP, read)
+        self.query(message, NLM_F_DUMP, read)
     }
 
-    /// Asks, and reads what comes before the end of the answer.
-    pub(super) fn ask(
+    /// Sends a request, and calls `read` for each reply before the final status.
+    pub(super) fn query(
         &mut self,
         message: RouteNetlinkMessage,
         flags: u16,
@@ -83,7 +84,7 @@ impl Netlink {
         self.request(message.message_type(), flags, &body, read)
     }
 
-    /// Like [`Self::ask`], for an encoded message.
+    /// Like [`Self::query`], for an encoded message.
     pub(super) fn request(
         &mut self,
         kind: u16,
@@ -91,34 +92,34 @@ impl Netlink {
         body: &[u8],
         mut read: impl FnMut(u16, &[u8]),
     ) -> io::Result<()> {
-        self.number = self.number.wrapping_add(1);
+        self.sequence = self.sequence.wrapping_add(1);
         let mut bytes = [&[0; HEADER_BYTES], body].concat();
         let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         let mut header = NetlinkBuffer::new(&mut bytes);
         header.set_length(length);
         header.set_message_type(kind);
         header.set_flags(NLM_F_REQUEST | flags);
-        header.set_sequence_number(self.number);
+        header.set_sequence_number(self.sequence);
         self.socket.send(&bytes, 0)?;
-        let mut end = None;
-        while end.is_none() {
-            let number = self.number;
-            self.receive(|of, kind, body| match kind {
-                // Something older that nobody has waited for.
-                _ if of != number => {}
-                NLMSG_DONE => end = Some(Ok(())),
-                NLMSG_ERROR => end = Some(outcome(body)),
+        let mut status = None;
+        while status.is_none() {
+            let expected = self.sequence;
+            self.receive(|sequence, kind, body| match kind {
+                // Skip replies to earlier, abandoned requests.
+                _ if sequence != expected => {}
+                NLMSG_DONE => status = Some(Ok(())),
+                NLMSG_ERROR => status = Some(parse_ack(body)),
                 _ => read(kind, body),
             })?;
         }
-        end.unwrap_or(Ok(()))
+        status.unwrap_or(Ok(()))
     }
 
-    /// Reads what has come: the number of the question, the kind and the body of each message.
+    /// Receives one datagram, and calls `read` with each message's sequence number, type and body.
     pub(super) fn receive(&mut self, mut read: impl FnMut(u32, u16, &[u8])) -> io::Result<()> {
-        self.answer.clear();
-        self.socket.recv(&mut self.answer, 0)?;
-        let mut rest = self.answer.as_slice();
+        self.buffer.clear();
+        self.socket.recv(&mut self.buffer, 0)?;
+        let mut rest = self.buffer.as_slice();
         while let Ok(message) = NetlinkBuffer::new_checked(rest) {
             let body = message.payload();
             read(message.sequence_number(), message.message_type(), body);
@@ -140,30 +141,29 @@ impl AsRawFd for Netlink {
     }
 }
 
-/// How an order has ended: an error's number, which is 0 if there is none.
-fn outcome(body: &[u8]) -> io::Result<()> {
-    match number(body).map(u32::cast_signed) {
+/// Parses the body of `NLMSG_ERROR`: a negated errno, or 0 for success.
+fn parse_ack(body: &[u8]) -> io::Result<()> {
+    match parse_u32(body).map(u32::cast_signed) {
         Some(0) => Ok(()),
         Some(code) => Err(io::Error::from_raw_os_error(code.saturating_neg())),
         None => Err(io::Error::other("invalid response from the kernel")),
     }
 }
 
-/// An order whose interface is gone had nothing to do.
-pub(super) fn unless_gone(done: io::Result<()>) -> io::Result<()> {
-    match done {
+/// Treats a request for a deleted interface as successful.
+pub(super) fn ignore_enodev(result: io::Result<()>) -> io::Result<()> {
+    match result {
         Err(error) if error.raw_os_error() == Some(nix::libc::ENODEV) => Ok(()),
-        done => done,
+        result => result,
     }
 }
 
-/// The number at the beginning of some data.
-pub(super) fn number(data: &[u8]) -> Option<u32> {
+pub(super) fn parse_u32(data: &[u8]) -> Option<u32> {
     data.first_chunk().copied().map(u32::from_ne_bytes)
 }
 
-/// Reads the kind and the data of each attribute.
-pub(super) fn each(attributes: &[u8], mut read: impl FnMut(u16, &[u8])) {
+/// Calls `read` with each attribute's type and payload.
+pub(super) fn for_each_attribute(attributes: &[u8], mut read: impl FnMut(u16, &[u8])) {
     for attribute in NlasIterator::new(attributes).flatten() {
         read(attribute.kind(), attribute.value());
     }
@@ -174,17 +174,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kernel_says_what_went_wrong() {
-        outcome(&0_i32.to_ne_bytes()).unwrap();
-        let refused = outcome(&(-17_i32).to_ne_bytes()).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists);
-        assert!(outcome(&[]).is_err());
+    fn ack_maps_errno_to_io_error() {
+        parse_ack(&0_i32.to_ne_bytes()).unwrap();
+        let error = parse_ack(&(-17_i32).to_ne_bytes()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AlreadyExists);
+        assert!(parse_ack(&[]).is_err());
     }
 
     #[test]
-    fn attributes_are_read_until_one_is_cut_off() {
-        let (mut found, whole) = (Vec::new(), [8_u8, 0, 4, 0, 1, 2, 3, 4]);
-        each(&[&whole[..], &[8, 0, 5, 0, 1]].concat(), |kind, data| found.push((kind, data.to_vec())));
-        assert_eq!(found, [(4, vec![1, 2, 3, 4])]);
+    fn attribute_parsing_stops_at_truncation() {
+        let mut attributes = Vec::new();
+        let complete = [8_u8, 0, 4, 0, 1, 2, 3, 4];
+        for_each_attribute(&[&complete[..], &[8, 0, 5, 0, 1]].concat(), |kind, data| {
+            attributes.push((kind, data.to_vec()))
+        });
+        assert_eq!(attributes, [(4, vec![1, 2, 3, 4])]);
     }
 }

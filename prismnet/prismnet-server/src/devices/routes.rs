@@ -15,8 +15,8 @@ use photon_addresses::link::is_routable;
 use rtnetlink::packet_route::{RouteNetlinkMessage, route::RouteMessage};
 
 use super::{
-    addressing::ip,
-    netlink::{Netlink, each, number},
+    addressing::parse_ip,
+    netlink::{Netlink, for_each_attribute, parse_u32},
 };
 use crate::{metadata::isolation::Exposure, plan::hosts::NAT_HOST};
 
@@ -35,10 +35,10 @@ pub(super) struct Route {
 }
 
 /// The routes of all tables, without loopback, link-local and multicast destinations.
-pub(super) fn read(kernel: &mut Netlink) -> io::Result<Vec<Route>> {
+pub(super) fn read(netlink: &mut Netlink) -> io::Result<Vec<Route>> {
     let mut routes = Vec::new();
-    kernel
-        .list(RouteNetlinkMessage::GetRoute(RouteMessage::default()), |_, body| routes.extend(parse(body)))?;
+    netlink
+        .dump(RouteNetlinkMessage::GetRoute(RouteMessage::default()), |_, body| routes.extend(parse(body)))?;
     Ok(routes)
 }
 
@@ -52,13 +52,13 @@ fn parse(body: &[u8]) -> Option<Route> {
     };
     let mut interfaces = Vec::new();
     let mut metric = 0;
-    each(attributes, |attribute, mut data| match attribute {
-        RTA_DST => address = ip(data).unwrap_or(address),
-        RTA_OIF => interfaces.extend(number(data)),
-        RTA_PRIORITY => metric = number(data).unwrap_or_default(),
+    for_each_attribute(attributes, |attribute, mut data| match attribute {
+        RTA_DST => address = parse_ip(data).unwrap_or(address),
+        RTA_OIF => interfaces.extend(parse_u32(data)),
+        RTA_PRIORITY => metric = parse_u32(data).unwrap_or_default(),
         RTA_MULTIPATH => {
             while let Some(hop) = data.first_chunk::<NEXT_HOP_BYTES>() {
-                interfaces.extend(number(&hop[4..]));
+                interfaces.extend(parse_u32(&hop[4..]));
                 let length = usize::from(u16::from_ne_bytes([hop[0], hop[1]]));
                 data = data.get(length.max(NEXT_HOP_BYTES)..).unwrap_or_default();
             }

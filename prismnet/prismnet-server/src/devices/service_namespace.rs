@@ -1,8 +1,9 @@
 //! The private network namespace for guest services, connected to the host by one interface.
 //!
-//! In there, a guest's address says by which interface of the machine it is plugged in. So ordinary sockets know who asks, whatever address a guest has
-//! in its network, or does not have yet. The kernel's program gives packets these addresses (`services.h` in `prismnet-ebpf`) and sends everything on,
-//! so nobody looks for neighbours. The namespace ends with the process, and the interface with it.
+//! Inside it, a guest's source address encodes the index of its host-side interface. Ordinary sockets can
+//! therefore identify the guest, whatever address it has in its own network, or before it has one. The eBPF
+//! program rewrites these addresses (`services.h` in `prismnet-ebpf`) and forwards all packets, so no
+//! neighbour resolution is needed. The namespace and its interface are destroyed when the process exits.
 
 use std::{
     io,
@@ -15,18 +16,18 @@ use prismnet_fabric::SERVICES;
 use rtnetlink::{LinkUnspec, packet_route::RouteNetlinkMessage};
 
 use super::{
-    TO_ROOM, addressing,
+    SERVICES_LINK, addressing,
     error::DeviceError,
     namespace::{self, Namespace},
     netlink::Netlink,
 };
 
-/// 240.0.0.0/4, to which the number of an interface is added.
+/// A guest's IPv4 address is 240.0.0.0/4 plus its interface index.
 const GUESTS: (Ipv4Addr, u8) = (Ipv4Addr::new(240, 0, 0, 0), 4);
-/// fd50:4e50::/96, likewise.
+/// A guest's IPv6 address is fd50:4e50::/96 plus its interface index.
 const GUESTS_6: (Ipv6Addr, u8) = (Ipv6Addr::new(0xfd50, 0x4e50, 0, 0, 0, 0, 0, 0), 96);
 
-/// The namespace. It is there for as long as this is.
+/// A handle that keeps the namespace alive.
 #[derive(Debug)]
 pub(crate) struct ServiceNamespace(Namespace);
 
@@ -36,15 +37,16 @@ impl ServiceNamespace {
         Namespace::create("of the network's services").map(Self)
     }
 
-    /// Does something on a thread that is in there, such as opening a socket.
-    pub(crate) fn visit<T: Send>(
+    /// Runs `work` on a thread inside the namespace, for example to open a socket.
+    pub(crate) fn run_inside<T: Send>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send,
     ) -> Result<T, DeviceError> {
-        self.0.visit(work)
+        self.0.run_inside(work)
     }
 
-    /// By which interface of the machine somebody is plugged in who has this address in there; `None`: it is no guest.
+    /// Decodes a guest's interface index from its address in the namespace. Returns `None` for other
+    /// addresses.
     pub(crate) fn interface_of(guest: IpAddr) -> Option<u32> {
         match guest {
             IpAddr::V4(address) => address.to_bits().checked_sub(GUESTS.0.to_bits()),
@@ -55,7 +57,7 @@ impl ServiceNamespace {
         }
     }
 
-    /// The address of a guest in there.
+    /// Returns the IPv6 address in the namespace of the guest at `interface`.
     pub(crate) fn ipv6_of(interface: u32) -> Ipv6Addr {
         Ipv6Addr::from_bits(GUESTS_6.0.to_bits() | u128::from(interface))
     }
@@ -64,31 +66,31 @@ impl ServiceNamespace {
         self.0.descriptor()
     }
 
-    /// Gives the other end of an interface of the machine, which is in there, the addresses at which guests ask, and the ways back to them.
-    pub(super) fn settle(&self, interface: u32) -> Result<(), DeviceError> {
-        let failed = |error| DeviceError::Change(TO_ROOM.to_owned(), error);
-        let mut kernel = self.visit(Netlink::open)?;
-        let link = namespace::end(&mut kernel, TO_ROOM, interface).map_err(failed)?;
+    /// Configures the veth peer of `interface` with the service addresses and the routes back to guests.
+    pub(super) fn configure_peer(&self, interface: u32) -> Result<(), DeviceError> {
+        let configure_error = |error| DeviceError::Configure(SERVICES_LINK.to_owned(), error);
+        let mut netlink = self.run_inside(Netlink::open)?;
+        let link = namespace::find_peer(&mut netlink, SERVICES_LINK, interface).map_err(configure_error)?;
         let up = LinkUnspec::new_with_index(link.index).arp(false).up().build();
-        kernel.order(RouteNetlinkMessage::SetLink(up), 0).map_err(failed)?;
-        for (own, guests) in SERVICES.into_iter().zip(guests()) {
-            let done = addressing::add_address(&mut kernel, link.index, own.into());
-            let done = done.and_then(|()| addressing::put_direct_route(&mut kernel, link.index, guests));
-            match done {
-                Err(error) if own.is_ipv6() => {
+        netlink.execute(RouteNetlinkMessage::SetLink(up), 0).map_err(configure_error)?;
+        for (service_address, prefix) in SERVICES.into_iter().zip(guest_prefixes()) {
+            let result = addressing::add_address(&mut netlink, link.index, service_address.into());
+            let result = result.and_then(|()| addressing::put_direct_route(&mut netlink, link.index, prefix));
+            match result {
+                Err(error) if service_address.is_ipv6() => {
                     tracing::warn!(%error, "guest services are unavailable over IPv6, which this node lacks");
                 }
-                done => done.map_err(failed)?,
+                result => result.map_err(configure_error)?,
             }
         }
         Ok(())
     }
 }
 
-/// All addresses of guests in there.
-fn guests() -> [IpNet; 2] {
-    let (ipv4, ipv6) = (IpAddr::from(GUESTS.0), IpAddr::from(GUESTS_6.0));
-    [(ipv4, GUESTS.1), (ipv6, GUESTS_6.1)].map(|(first, bits)| IpNet::new(first, bits).unwrap_or_default())
+fn guest_prefixes() -> [IpNet; 2] {
+    let ipv4 = IpAddr::from(GUESTS.0);
+    let ipv6 = IpAddr::from(GUESTS_6.0);
+    [IpNet::new(ipv4, GUESTS.1).unwrap_or_default(), IpNet::new(ipv6, GUESTS_6.1).unwrap_or_default()]
 }
 
 #[cfg(test)]
@@ -96,14 +98,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn guests_are_known_by_their_interfaces() {
+    fn guest_address_encodes_interface_index() {
         let interface = |text: &str| ServiceNamespace::interface_of(text.parse().unwrap());
         assert_eq!((interface("240.0.0.7"), interface("255.255.255.255")), (Some(7), Some(0x0fff_ffff)));
         assert_eq!((interface("fd50:4e50::7"), interface("fd50:4e50::ffff:ffff")), (Some(7), Some(u32::MAX)));
-        for stranger in ["239.255.255.255", "169.254.169.254", "::1", "fd50:4e50::1:0:0", "fd50:4e51::7"] {
-            assert_eq!(interface(stranger), None, "{stranger}");
+        for non_guest in ["239.255.255.255", "169.254.169.254", "::1", "fd50:4e50::1:0:0", "fd50:4e51::7"] {
+            assert_eq!(interface(non_guest), None, "{non_guest}");
         }
         assert_eq!(ServiceNamespace::interface_of(ServiceNamespace::ipv6_of(7).into()), Some(7));
-        assert_eq!(guests().map(|guests| guests.to_string()), ["240.0.0.0/4", "fd50:4e50::/96"]);
+        assert_eq!(guest_prefixes().map(|prefix| prefix.to_string()), ["240.0.0.0/4", "fd50:4e50::/96"]);
     }
 }

@@ -7,67 +7,69 @@ use uuid::Uuid;
 
 use super::links::{Link, Links};
 
-/// What an interface is for.
+/// The role of an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
-    /// Packets between machines.
+    /// The VXLAN device.
     Overlay,
-    /// What a port is plugged into.
+    /// A port's device.
     Port(Uuid),
-    /// The way to a network that is there without the cloud.
-    Outside(Vni),
-    /// What guests ask the network itself.
+    /// The uplink to a physical network, or the NAT link.
+    Uplink(Vni),
+    /// The link to the guest services.
     Services,
 }
 
-/// What an interface is to be like.
+/// The desired state of an interface.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Form {
+pub(super) struct LinkSpec {
     pub(super) purpose: Purpose,
-    /// What the kernel calls its kind.
+    /// The link type, such as `veth`.
     pub(super) kind: &'static str,
     pub(super) mtu: u32,
-    /// One that is there leads to another place, and is no use.
-    pub(super) is_moved: bool,
+    /// Whether an existing interface of this name is connected to the wrong place.
+    pub(super) must_recreate: bool,
 }
 
-/// What there is to do. Whatever goes, goes first, so that names are free.
+/// The changes to apply. Deletions come first, to free their names.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Steps<'a> {
-    /// By their indices.
-    pub(super) bury: Vec<u32>,
-    /// Those that have another size, and are right otherwise.
-    pub(super) resize: Vec<&'a str>,
-    pub(super) make: Vec<&'a str>,
-    /// Names that others have.
-    pub(super) refused: Vec<&'a str>,
+    /// The indexes of the interfaces to delete.
+    pub(super) delete: Vec<u32>,
+    /// Interfaces that differ only in their MTU.
+    pub(super) set_mtu: Vec<&'a str>,
+    pub(super) create: Vec<&'a str>,
+    /// Desired names that belong to foreign interfaces.
+    pub(super) conflicts: Vec<&'a str>,
 }
 
-/// Compares what is wanted, by names, with what there is. `mark` is the group by which a machine knows its own interfaces, an even number; in the
-/// next group is what it was just deleting. What is `buried` is only not gone yet.
-pub(super) fn steps<'a>(
-    wanted: &HashMap<&'a str, Form>,
+/// Returns the steps that turn `links` into `desired`.
+///
+/// `link_group` is the even number that marks our interfaces; the next number marks those whose deletion had
+/// started. Interfaces in `deleting` are already queued and are skipped.
+pub(super) fn plan_steps<'a>(
+    desired: &HashMap<&'a str, LinkSpec>,
     links: &Links,
-    mark: u32,
-    buried: &BTreeSet<u32>,
+    link_group: u32,
+    deleting: &BTreeSet<u32>,
 ) -> Steps<'a> {
     let mut steps = Steps::default();
-    let is_own = |link: &&Link| link.group | 1 == mark | 1 && !buried.contains(&link.index);
+    let is_own = |link: &&Link| link.group | 1 == link_group | 1 && !deleting.contains(&link.index);
     for link in links.all().filter(is_own) {
-        let form = wanted.get(link.name.as_str());
-        if form.is_none_or(|form| form.kind != link.kind || form.is_moved) {
-            steps.bury.push(link.index);
+        let spec = desired.get(link.name.as_str());
+        if spec.is_none_or(|spec| spec.kind != link.kind || spec.must_recreate) {
+            steps.delete.push(link.index);
         }
     }
-    for (name, form) in wanted {
-        match links.named(name) {
-            Some(link) if link.group != mark => steps.refused.push(*name),
-            Some(link) if link.kind == form.kind && !form.is_moved => {
-                if link.mtu != form.mtu {
-                    steps.resize.push(*name);
+    for (name, spec) in desired {
+        match links.get_by_name(name) {
+            Some(link) if link.group != link_group => steps.conflicts.push(*name),
+            Some(link) if link.kind == spec.kind && !spec.must_recreate => {
+                if link.mtu != spec.mtu {
+                    steps.set_mtu.push(*name);
                 }
             }
-            _ => steps.make.push(*name),
+            _ => steps.create.push(*name),
         }
     }
     steps
@@ -77,14 +79,15 @@ pub(super) fn steps<'a>(
 mod tests {
     use super::*;
 
-    const MARK: u32 = 6;
-    const VETH: Form = Form { purpose: Purpose::Overlay, kind: "veth", mtu: 1_450, is_moved: false };
+    const LINK_GROUP: u32 = 6;
+    const VETH: LinkSpec =
+        LinkSpec { purpose: Purpose::Overlay, kind: "veth", mtu: 1_450, must_recreate: false };
 
-    fn planned(wanted: &[(&'static str, Form)], there: &[Link], buried: &[u32]) -> Steps<'static> {
+    fn plan(desired: &[(&'static str, LinkSpec)], existing: &[Link], deleting: &[u32]) -> Steps<'static> {
         let mut links = Links::default();
-        there.iter().for_each(|link| links.put(link.clone()));
-        let wanted = wanted.iter().copied().collect();
-        steps(&wanted, &links, MARK, &buried.iter().copied().collect())
+        existing.iter().for_each(|link| links.put(link.clone()));
+        let desired = desired.iter().copied().collect();
+        plan_steps(&desired, &links, LINK_GROUP, &deleting.iter().copied().collect())
     }
 
     fn link(index: u32, name: &str, group: u32) -> Link {
@@ -92,30 +95,35 @@ mod tests {
     }
 
     #[test]
-    fn interfaces_of_others_are_never_touched() {
-        let there = [link(2, "eth0", 0), link(3, "pn1", 0)];
-        assert_eq!(planned(&[], &there, &[]), Steps::default());
-        let refused = Steps { refused: vec!["pn1"], ..Steps::default() };
-        assert_eq!(planned(&[("pn1", VETH)], &there, &[]), refused);
+    fn foreign_interfaces_are_untouched() {
+        let existing = [link(2, "eth0", 0), link(3, "pn1", 0)];
+        assert_eq!(plan(&[], &existing, &[]), Steps::default());
+        let expected = Steps { conflicts: vec!["pn1"], ..Steps::default() };
+        assert_eq!(plan(&[("pn1", VETH)], &existing, &[]), expected);
     }
 
     #[test]
-    fn what_is_there_as_it_is_wanted_stays() {
-        let there = [link(3, "pn1", MARK), link(4, "pn2", MARK)];
-        let larger = Form { mtu: 8_950, ..VETH };
-        let expected = Steps { resize: vec!["pn2"], ..Steps::default() };
-        assert_eq!(planned(&[("pn1", VETH), ("pn2", larger)], &there, &[]), expected);
+    fn matching_interfaces_only_get_mtu_updates() {
+        let existing = [link(3, "pn1", LINK_GROUP), link(4, "pn2", LINK_GROUP)];
+        let larger = LinkSpec { mtu: 8_950, ..VETH };
+        let expected = Steps { set_mtu: vec!["pn2"], ..Steps::default() };
+        assert_eq!(plan(&[("pn1", VETH), ("pn2", larger)], &existing, &[]), expected);
     }
 
     #[test]
-    fn what_is_missing_is_made_and_what_is_old_goes() {
-        let there = [(3, "pn1", MARK), (4, "pn2", MARK), (5, "pnx5", MARK), (6, "pnx6", MARK | 1)];
-        let there = there.map(|(index, name, group)| link(index, name, group));
-        let moved = Form { is_moved: true, ..VETH };
-        let steps = planned(&[("pn2", moved)], &there, &[5]);
-        assert_eq!(steps, Steps { bury: vec![3, 4, 6], make: vec!["pn2"], ..Steps::default() });
-        let other = Form { kind: "tun", ..VETH };
-        let steps = planned(&[("pn1", other)], &there[..1], &[]);
-        assert_eq!(steps, Steps { bury: vec![3], make: vec!["pn1"], ..Steps::default() });
+    fn obsolete_interfaces_are_deleted_or_recreated() {
+        let existing = [
+            (3, "pn1", LINK_GROUP),
+            (4, "pn2", LINK_GROUP),
+            (5, "pnx5", LINK_GROUP),
+            (6, "pnx6", LINK_GROUP | 1),
+        ];
+        let existing = existing.map(|(index, name, group)| link(index, name, group));
+        let moved = LinkSpec { must_recreate: true, ..VETH };
+        let steps = plan(&[("pn2", moved)], &existing, &[5]);
+        assert_eq!(steps, Steps { delete: vec![3, 4, 6], create: vec!["pn2"], ..Steps::default() });
+        let tap = LinkSpec { kind: "tun", ..VETH };
+        let steps = plan(&[("pn1", tap)], &existing[..1], &[]);
+        assert_eq!(steps, Steps { delete: vec![3], create: vec!["pn1"], ..Steps::default() });
     }
 }

@@ -1,4 +1,4 @@
-//! Devices that virtual machines open: what a guest sends comes out at the machine, and the other way round.
+//! TAP devices for virtual machines.
 
 use std::{
     fs::{File, OpenOptions},
@@ -10,44 +10,45 @@ use nix::{errno::Errno, libc};
 
 const CONTROL: &str = "/dev/net/tun";
 
-/// `struct ifreq`, as far as it is needed here.
+/// The fields of `struct ifreq` that `TUNSETIFF` uses.
 #[repr(C)]
 struct Request {
     name: [u8; libc::IFNAMSIZ],
     flags: u16,
-    others: [u8; 22],
+    padding: [u8; 22],
 }
 
-/// A device that is gone when this is dropped, unless it is kept.
+/// A TAP device that is deleted on drop unless it is persisted.
 pub(super) struct Tap(File);
 
 impl Tap {
-    /// Makes a device that a user may open. Fails with [`io::ErrorKind::ResourceBusy`] if there is one of this name.
+    /// Creates a device owned by the UID `user`. Fails with [`io::ErrorKind::ResourceBusy`] if the name is
+    /// taken.
     pub(super) fn create(name: &str, user: u32) -> io::Result<Self> {
         let control = OpenOptions::new().read(true).write(true).open(CONTROL)?;
         let flags = u16::try_from(libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_TUN_EXCL);
         let flags = flags.map_err(io::Error::other)?;
-        let mut request = Request { name: [0; libc::IFNAMSIZ], flags, others: [0; 22] };
-        // The last byte stays 0.
-        let place = request.name.get_mut(..name.len()).filter(|place| place.len() < libc::IFNAMSIZ);
-        place.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(name.as_bytes());
-        // SAFETY: the kernel reads and writes a `struct ifreq`, which is as long as the request, and nothing behind it.
-        let made = unsafe { libc::ioctl(control.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
-        Errno::result(made)?;
+        let mut request = Request { name: [0; libc::IFNAMSIZ], flags, padding: [0; 22] };
+        // Leave space for the terminating NUL.
+        let buffer = request.name.get_mut(..name.len()).filter(|buffer| buffer.len() < libc::IFNAMSIZ);
+        buffer.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(name.as_bytes());
+        // SAFETY: the kernel accesses only a `struct ifreq`, which has the same size as `request`.
+        let status = unsafe { libc::ioctl(control.as_raw_fd(), libc::TUNSETIFF, &raw mut request) };
+        Errno::result(status)?;
         let tap = Self(control);
         tap.set(libc::TUNSETOWNER, user)?;
         Ok(tap)
     }
 
-    /// Leaves the device there until somebody deletes it.
-    pub(super) fn keep(self) -> io::Result<()> {
+    /// Keeps the device after its file is closed.
+    pub(super) fn persist(self) -> io::Result<()> {
         self.set(libc::TUNSETPERSIST, 1)
     }
 
-    fn set(&self, what: libc::Ioctl, value: u32) -> io::Result<()> {
-        // SAFETY: the kernel takes the value itself, and no pointer.
-        let done = unsafe { libc::ioctl(self.0.as_raw_fd(), what, libc::c_ulong::from(value)) };
-        Errno::result(done)?;
+    fn set(&self, request: libc::Ioctl, value: u32) -> io::Result<()> {
+        // SAFETY: these ioctls take an integer, not a pointer.
+        let status = unsafe { libc::ioctl(self.0.as_raw_fd(), request, libc::c_ulong::from(value)) };
+        Errno::result(status)?;
         Ok(())
     }
 }

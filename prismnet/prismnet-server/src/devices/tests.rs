@@ -1,4 +1,4 @@
-//! With real interfaces, in network namespaces of the tests' own.
+//! Tests with real interfaces in private network namespaces.
 
 use std::{
     collections::BTreeSet,
@@ -33,214 +33,222 @@ use crate::{
     services::{self, GuestDirectory, Instances},
 };
 
-/// Does something in a network namespace that is empty, and ends with it.
-fn apart(work: impl FnOnce() + Send + 'static) {
-    let apart = thread::spawn(|| {
+/// Runs `work` in a new, empty network namespace.
+fn in_new_namespace(work: impl FnOnce() + Send + 'static) {
+    let worker = thread::spawn(|| {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         work();
     });
-    apart.join().unwrap();
+    worker.join().unwrap();
 }
 
-/// A network namespace, until it is dropped.
+/// A network namespace that exists until this value is dropped.
 struct Guest {
     path: String,
-    _life: SyncSender<()>,
+    _keep_alive: SyncSender<()>,
 }
 
 fn guest() -> Guest {
     let (ready, entered) = sync_channel(1);
-    let (life, end) = sync_channel::<()>(1);
+    let (keep_alive, dropped) = sync_channel::<()>(1);
     thread::spawn(move || {
         unshare(CloneFlags::CLONE_NEWNET).unwrap();
         ready.send(gettid()).unwrap();
-        end.recv().unwrap_err();
+        dropped.recv().unwrap_err();
     });
-    Guest { path: format!("/proc/{}/task/{}/ns/net", process::id(), entered.recv().unwrap()), _life: life }
+    Guest {
+        path: format!("/proc/{}/task/{}/ns/net", process::id(), entered.recv().unwrap()),
+        _keep_alive: keep_alive,
+    }
 }
 
-/// A port with the address 10.0.0.5, and where it is plugged in.
-struct Site {
+/// A node with one port, whose address is 10.0.0.5.
+struct TestNode {
     cloud: Cloud,
-    place: (Uuid, Uuid),
+    network: (Uuid, Uuid),
     port: Uuid,
     devices: Devices,
 }
 
-impl Site {
+impl TestNode {
     fn new() -> Self {
         let mut cloud = Cloud::new();
-        let place = cloud.network(1, "10.0.0.0/24");
-        Self { cloud, place, port: Uuid::now_v7(), devices: Devices::find("host-1").unwrap() }
+        let network = cloud.add_network(1, "10.0.0.0/24");
+        Self { cloud, network, port: Uuid::now_v7(), devices: Devices::discover("host-1").unwrap() }
     }
 
-    /// Plugs the port in, and returns what the machine has then.
-    fn plug(&mut self, plug: PlugRecord) -> Arranged {
+    /// Binds the port and returns the resulting device state.
+    fn plug(&mut self, plug: PlugRecord) -> DeviceState {
         let binding = Some(BindingRecord { machine: "host-1".to_owned(), plug });
-        let port = examples::port(self.place, "10.0.0.5".parse().unwrap(), "host-1");
+        let port = examples::port(self.network, "10.0.0.5".parse().unwrap(), "host-1");
         self.cloud.put(&keys::object(Kind::Port, "shop", self.port), &PortRecord { binding, ..port });
-        self.cloud.next();
-        self.look()
+        self.cloud.replan();
+        self.reconcile()
     }
 
-    fn plug_into(&mut self, guest: &Guest) -> Arranged {
+    fn plug_into(&mut self, guest: &Guest) -> DeviceState {
         self.plug(PlugRecord::Namespace { path: guest.path.clone(), interface: "eth0".to_owned() })
     }
 
-    fn look(&mut self) -> Arranged {
+    fn reconcile(&mut self) -> DeviceState {
         let plugs = self.cloud.plan.plugs().map(|(id, plug)| (id, Arc::clone(plug))).collect();
-        let wishes = DeviceSpecs { plugs, ..DeviceSpecs::default() };
-        let mut arranged = self.devices.arrange(&wishes).unwrap();
-        self.devices.open(&wishes, &mut arranged);
-        arranged
+        let specs = DeviceSpecs { plugs, ..DeviceSpecs::default() };
+        let mut state = self.devices.reconcile(&specs).unwrap();
+        self.devices.activate(&specs, &mut state);
+        state
     }
 }
 
-/// The interface in a namespace, with its addresses and routes.
-fn found_in(guest: &Guest) -> Option<(Link, BTreeSet<String>, Vec<String>)> {
-    let mut kernel = Namespace::open(&guest.path).unwrap().visit(Netlink::open).unwrap();
-    let link = Link::find(&mut kernel, "eth0").ok()?;
-    let addresses = addressing::addresses(&mut kernel, link.index).unwrap();
-    let routes = addressing::routes(&mut kernel, link.index).unwrap();
+/// Returns the guest's `eth0` with its addresses and routes.
+fn guest_interface(guest: &Guest) -> Option<(Link, BTreeSet<String>, Vec<String>)> {
+    let mut netlink = Namespace::open(&guest.path).unwrap().run_inside(Netlink::open).unwrap();
+    let link = Link::find(&mut netlink, "eth0").ok()?;
+    let addresses = addressing::addresses(&mut netlink, link.index).unwrap();
+    let routes = addressing::routes(&mut netlink, link.index).unwrap();
     let routes = routes.iter().map(|(to, next_hop)| format!("{to} by {next_hop}")).collect();
     Some((link, addresses.iter().map(ToString::to_string).collect(), routes))
 }
 
 #[test]
 #[ignore = "needs root"]
-fn port_in_a_namespace_has_all_that_it_needs_and_comes_back_when_somebody_deletes_it() {
-    apart(|| {
-        let (mut site, guest) = (Site::new(), guest());
-        let (mut kernel, mut ear) = (Netlink::open().unwrap(), Netlink::listen().unwrap());
-        let names = |kernel: &mut Netlink| {
-            Links::read(kernel).unwrap().all().map(|link| link.name.clone()).collect::<BTreeSet<_>>()
+fn namespace_port_is_configured_and_recreated_after_deletion() {
+    in_new_namespace(|| {
+        let mut host = TestNode::new();
+        let guest = guest();
+        let mut netlink = Netlink::open().unwrap();
+        let mut monitor = Netlink::listen().unwrap();
+        let names = |netlink: &mut Netlink| {
+            Links::read(netlink).unwrap().all().map(|link| link.name.clone()).collect::<BTreeSet<_>>()
         };
-        let before = names(&mut kernel);
-        let arranged = site.plug_into(&guest);
-        assert!(arranged.errors.is_empty() && arranged.overlay.is_some(), "{:?}", arranged.errors);
-        let first = arranged.here.devices[&site.port];
-        let (link, addresses, routes) = found_in(&guest).unwrap();
-        assert!(link.is_up && link.mtu == 1_450 && link.other == Some(first.interface));
+        let before = names(&mut netlink);
+        let state = host.plug_into(&guest);
+        assert!(state.errors.is_empty() && state.overlay.is_some(), "{:?}", state.errors);
+        let first = state.local.devices[&host.port];
+        let (link, addresses, routes) = guest_interface(&guest).unwrap();
+        assert!(link.is_up && link.mtu == 1_450 && link.peer_or_parent == Some(first.interface));
         assert_eq!(addresses, BTreeSet::from(["10.0.0.5/24".to_owned()]));
         assert_eq!(routes, ["0.0.0.0/0 by 10.0.0.1"]);
-        // What the kernel tells of this is no news.
-        let mut news = LinkEvents::default();
-        news.hear(&mut ear).unwrap();
-        assert!(!site.devices.is_new(&news), "{news:?}");
-        let deleted = LinkUnspec::new_with_index(first.interface).build();
-        kernel.order(RouteNetlinkMessage::DelLink(deleted), 0).unwrap();
-        let mut news = LinkEvents::default();
-        news.hear(&mut ear).unwrap();
-        assert!(site.devices.is_new(&news));
-        site.devices.learn(news).unwrap();
-        let second = site.look().here.devices[&site.port];
+        // Events caused by our own changes match the cache.
+        let mut events = LinkEvents::default();
+        events.read_pending(&mut monitor).unwrap();
+        assert!(!host.devices.is_changed_by(&events), "{events:?}");
+        let message = LinkUnspec::new_with_index(first.interface).build();
+        netlink.execute(RouteNetlinkMessage::DelLink(message), 0).unwrap();
+        let mut events = LinkEvents::default();
+        events.read_pending(&mut monitor).unwrap();
+        assert!(host.devices.is_changed_by(&events));
+        host.devices.apply_events(events).unwrap();
+        let second = host.reconcile().local.devices[&host.port];
         assert_ne!(second.interface, first.interface);
         assert!(
-            found_in(&guest).is_some_and(|(link, ..)| link.is_up && link.other == Some(second.interface))
+            guest_interface(&guest)
+                .is_some_and(|(link, ..)| link.is_up && link.peer_or_parent == Some(second.interface))
         );
-        site.devices.remove().unwrap();
-        assert!(found_in(&guest).is_none());
-        assert_eq!(names(&mut kernel), before);
+        host.devices.remove().unwrap();
+        assert!(guest_interface(&guest).is_none());
+        assert_eq!(names(&mut netlink), before);
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn port_moves_from_namespace_to_namespace_and_waits_for_one_that_is_gone() {
-    apart(|| {
-        let (mut site, first, second) = (Site::new(), guest(), guest());
-        site.plug_into(&first);
-        site.plug_into(&second);
-        site.devices.graves.wait(site.devices.mark | 1).unwrap();
-        assert!(found_in(&first).is_none() && found_in(&second).is_some());
-        // Another process goes on with what there is.
-        let index = found_in(&second).unwrap().0.index;
-        site.devices = Devices::find("host-1").unwrap();
-        assert!(site.look().errors.is_empty());
-        assert_eq!(found_in(&second).unwrap().0.index, index);
-        let place =
-            PlugRecord::Namespace { path: "/run/netns/pnm-nobody".to_owned(), interface: "eth0".to_owned() };
-        let arranged = site.plug(place);
-        assert!(arranged.here.devices.is_empty());
-        let error = arranged.errors[&Purpose::Port(site.port)].to_string();
-        assert!(error.contains("no network namespace /run/netns/pnm-nobody"), "{error}");
-        assert!(site.plug_into(&first).errors.is_empty() && found_in(&first).is_some());
+fn port_moves_between_namespaces_and_reports_missing_one() {
+    in_new_namespace(|| {
+        let mut host = TestNode::new();
+        let first = guest();
+        let second = guest();
+        host.plug_into(&first);
+        host.plug_into(&second);
+        host.devices.deletions.wait(host.devices.link_group | 1).unwrap();
+        assert!(guest_interface(&first).is_none() && guest_interface(&second).is_some());
+        // A new process reuses the existing interface.
+        let index = guest_interface(&second).unwrap().0.index;
+        host.devices = Devices::discover("host-1").unwrap();
+        assert!(host.reconcile().errors.is_empty());
+        assert_eq!(guest_interface(&second).unwrap().0.index, index);
+        let missing =
+            PlugRecord::Namespace { path: "/run/netns/pnm-missing".to_owned(), interface: "eth0".to_owned() };
+        let state = host.plug(missing);
+        assert!(state.local.devices.is_empty());
+        let error = state.errors[&Purpose::Port(host.port)].to_string();
+        assert!(error.contains("no network namespace /run/netns/pnm-missing"), "{error}");
+        assert!(host.plug_into(&first).errors.is_empty() && guest_interface(&first).is_some());
     });
 }
 
 #[test]
 #[ignore = "needs root"]
-fn virtual_machine_gets_a_device_that_is_of_its_own() {
-    apart(|| {
-        let mut site = Site::new();
-        let arranged = site.plug(PlugRecord::Tap { device: Some("vm-1".to_owned()), user: 1_000 });
-        assert!(arranged.errors.is_empty(), "{:?}", arranged.errors);
-        let device = arranged.here.devices[&site.port];
+fn tap_binding_creates_tap_device() {
+    in_new_namespace(|| {
+        let mut host = TestNode::new();
+        let state = host.plug(PlugRecord::Tap { device: Some("vm-1".to_owned()), user: 1_000 });
+        assert!(state.errors.is_empty(), "{:?}", state.errors);
+        let device = state.local.devices[&host.port];
         let link = Link::find(&mut Netlink::open().unwrap(), "vm-1").unwrap();
         assert_eq!((link.index, link.kind.as_str(), link.mtu), (device.interface, "tun", 1_450));
         assert!(link.is_up && !device.is_namespace);
     });
 }
 
-/// Gives the machine's end of the way to the services the address that the program gives to whoever is plugged in by interface 7.
-fn stand_in(kernel: &mut Netlink, interface: u32) {
-    let quiet = LinkUnspec::new_with_index(interface).arp(false).build();
-    kernel.order(RouteNetlinkMessage::SetLink(quiet), 0).unwrap();
-    addressing::add_address(kernel, interface, "240.0.0.7/32".parse().unwrap()).unwrap();
-    addressing::put_direct_route(kernel, interface, "169.254.169.254/32".parse().unwrap()).unwrap();
+/// Gives the host side of the services link the address that the program would assign to the guest at
+/// interface 7.
+fn simulate_guest(netlink: &mut Netlink, interface: u32) {
+    let no_arp = LinkUnspec::new_with_index(interface).arp(false).build();
+    netlink.execute(RouteNetlinkMessage::SetLink(no_arp), 0).unwrap();
+    addressing::add_address(netlink, interface, "240.0.0.7/32".parse().unwrap()).unwrap();
+    addressing::put_direct_route(netlink, interface, "169.254.169.254/32".parse().unwrap()).unwrap();
 }
 
-/// The address that a guest is offered, and what it finds by HTTP.
-fn ask() -> (String, String) {
-    let within = Some(Duration::from_secs(10));
+/// Returns the guest's address as offered by DHCP and as reported by the metadata service.
+fn query_services() -> (String, String) {
+    let timeout = Some(Duration::from_secs(10));
     let socket = UdpSocket::bind("240.0.0.7:68").unwrap();
-    socket.set_read_timeout(within).unwrap();
-    let mut question = Message::default();
-    question.set_chaddr(&[0x0a, 0x50, 0x4e, 1, 2, 3]);
-    question.opts_mut().insert(DhcpOption::MessageType(MessageType::Discover));
-    socket.send_to(&question.to_vec().unwrap(), "169.254.169.254:67").unwrap();
+    socket.set_read_timeout(timeout).unwrap();
+    let mut discover = Message::default();
+    discover.set_chaddr(&[0x0a, 0x50, 0x4e, 1, 2, 3]);
+    discover.opts_mut().insert(DhcpOption::MessageType(MessageType::Discover));
+    socket.send_to(&discover.to_vec().unwrap(), "169.254.169.254:67").unwrap();
     let mut offer = [0; 1_500];
     let length = socket.recv(&mut offer).unwrap();
     let mut stream = TcpStream::connect("169.254.169.254:80").unwrap();
-    stream.set_read_timeout(within).unwrap();
+    stream.set_read_timeout(timeout).unwrap();
     stream.write_all(b"GET /latest/meta-data/local-ipv4 HTTP/1.0\r\n\r\n").unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).unwrap();
-    let page = page.split("\r\n\r\n").nth(1).unwrap_or_default();
-    (Message::from_bytes(&offer[..length]).unwrap().yiaddr().to_string(), page.to_owned())
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let response = response.split("\r\n\r\n").nth(1).unwrap_or_default();
+    (Message::from_bytes(&offer[..length]).unwrap().yiaddr().to_string(), response.to_owned())
 }
 
 #[test]
 #[ignore = "needs root"]
-fn guest_is_known_by_its_interface_and_answered_also_when_somebody_has_deleted_the_way_there() {
-    apart(|| {
-        let mut site = Site::new();
-        let port = site.cloud.port(site.place, "10.0.0.5", "host-1");
-        let there = BTreeMap::from([(port, Device { interface: 7, is_namespace: true })]);
-        let book = GuestDirectory::default().next(site.cloud.next(), &there).unwrap();
-        let (_guests, books) = watch::channel(Arc::new(book));
-        let room = Arc::new(ServiceNamespace::new().unwrap());
+fn services_identify_guest_and_survive_link_deletion() {
+    in_new_namespace(|| {
+        let mut host = TestNode::new();
+        let port = host.cloud.add_port(host.network, "10.0.0.5", "host-1");
+        let devices = BTreeMap::from([(port, Device { interface: 7, is_namespace: true })]);
+        let directory = GuestDirectory::default().next(host.cloud.replan(), &devices).unwrap();
+        let (_guests, directories) = watch::channel(Arc::new(directory));
+        let namespace = Arc::new(ServiceNamespace::new().unwrap());
         let runtime = runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let tasks = Tasks::new(Shutdown::default());
-        let (instances, metrics) = (Instances::default(), Metrics::new("prismnet"));
-        let (reception, node) = (
-            services::ServiceContext::new(books, Default::default(), &metrics),
-            crate::config::NodeConfig::default(),
-        );
-        let start = async { services::listen(&room, reception, &node, instances, &tasks) };
+        let instances = Instances::default();
+        let metrics = Metrics::new("prismnet");
+        let context = services::ServiceContext::new(directories, Default::default(), &metrics);
+        let node = crate::config::NodeConfig::default();
+        let start = async { services::listen(&namespace, context, &node, instances, &tasks) };
         runtime.block_on(start).unwrap();
-        let wishes = DeviceSpecs { room: Some(room), ..DeviceSpecs::default() };
-        let mut kernel = Netlink::open().unwrap();
+        let specs = DeviceSpecs { service_namespace: Some(namespace), ..DeviceSpecs::default() };
+        let mut netlink = Netlink::open().unwrap();
         for _ in 0..2 {
-            let mut arranged = site.devices.arrange(&wishes).unwrap();
-            site.devices.open(&wishes, &mut arranged);
-            assert!(!arranged.errors.contains_key(&Purpose::Services), "{:?}", arranged.errors);
-            let interface = arranged.services.unwrap();
-            stand_in(&mut kernel, interface);
-            assert_eq!(ask(), ("10.0.0.5".to_owned(), "10.0.0.5".to_owned()));
-            let deleted = LinkUnspec::new_with_index(interface).build();
-            kernel.order(RouteNetlinkMessage::DelLink(deleted), 0).unwrap();
-            site.devices.read().unwrap();
+            let mut state = host.devices.reconcile(&specs).unwrap();
+            host.devices.activate(&specs, &mut state);
+            assert!(!state.errors.contains_key(&Purpose::Services), "{:?}", state.errors);
+            let interface = state.services.unwrap();
+            simulate_guest(&mut netlink, interface);
+            assert_eq!(query_services(), ("10.0.0.5".to_owned(), "10.0.0.5".to_owned()));
+            let message = LinkUnspec::new_with_index(interface).build();
+            netlink.execute(RouteNetlinkMessage::DelLink(message), 0).unwrap();
+            host.devices.reload().unwrap();
         }
     });
 }

@@ -22,12 +22,13 @@ use crate::{
 pub(crate) const ACCESS_ENTRIES_MAX: usize = 256;
 const ACTIVATION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The stored policy. Without one, a cloud is open only if it has networks, whose guests may rely on that.
+/// Reads the stored policy. Without one, a cloud is open only if it has networks, whose guests may rely on
+/// that.
 async fn policy(store: &ServiceStore) -> Result<(Version, AccessRecord), StoreError> {
     if let Some(stored) = read(store, keys::ACCESS).await? {
         return Ok(stored);
     }
-    let networks = store.scan(&keys::all(Kind::Network, None), 1, None).await?;
+    let networks = store.scan(&keys::kind_prefix(Kind::Network, None), 1, None).await?;
     Ok((Version::ABSENT, AccessRecord { is_closed: networks.records.is_empty(), ..AccessRecord::default() }))
 }
 
@@ -42,7 +43,8 @@ async fn active_projects(store: &ServiceStore) -> Result<BTreeSet<String>, Store
 }
 
 impl Editor {
-    /// Once all nodes are upgraded, records the existing projects, so that later ones get the default budgets.
+    /// Once all nodes are upgraded, records the existing projects, so that later ones get the default
+    /// budgets.
     pub(crate) async fn activate_budgets(self, gate: FeatureGate) {
         gate.opened().await;
         while let Err(error) = self.store_legacy_projects().await {
@@ -65,7 +67,7 @@ impl Editor {
         Ok(policy.is_legacy(project))
     }
 
-    /// The policy with its version, and the nodes. Load balancers are left out.
+    /// Reads the policy with its version, and the nodes. Load balancers are omitted.
     pub(crate) async fn access(&self) -> Result<(Version, AccessState), StoreError> {
         let (version, policy) = policy(self.store()).await?;
         let scan = Scan::under(keys::host(""));
@@ -79,7 +81,7 @@ impl Editor {
 pub(crate) struct CloseNewCloud;
 
 impl Change for CloseNewCloud {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut policy) = policy(transaction.records.store()).await?;
@@ -100,7 +102,7 @@ pub(crate) struct UpdateAccess {
 }
 
 impl Change for UpdateAccess {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut policy) = policy(transaction.records.store()).await?;

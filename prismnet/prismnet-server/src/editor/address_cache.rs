@@ -1,7 +1,7 @@
 //! This process's cache of allocated addresses.
 //!
-//! It is a hint that keeps the choice of an address as short with a million ports as with one: the commit decides whose an address is. So it does
-//! not matter how old this is, or that there may be nothing.
+//! The cache is only a hint, which keeps allocation fast regardless of the number of ports. The commit
+//! decides who owns an address, so a stale or empty cache is safe.
 
 use std::{
     collections::BTreeSet,
@@ -19,69 +19,71 @@ use crate::{
     metadata::{ServiceStore, keys},
 };
 
-/// By their subnets.
-type Taken = BTreeSet<(Uuid, IpAddr)>;
+/// Pairs of subnet ID and address.
+type Allocations = BTreeSet<(Uuid, IpAddr)>;
 
-/// A copy that follows the store for as long as anybody has it. Without [`AddressCache::follow`], it knows nothing.
+/// A cache that watches the store until its last clone is dropped. The default value stays empty; see
+/// [`AddressCache::follow`].
 #[derive(Debug, Clone, Default)]
-pub(crate) struct AddressCache(Arc<Copied>);
+pub(crate) struct AddressCache(Arc<Inner>);
 
 #[derive(Debug, Default)]
-struct Copied {
-    taken: Arc<Mutex<Taken>>,
-    /// Ends when it is dropped.
+struct Inner {
+    allocations: Arc<Mutex<Allocations>>,
+    /// Aborts the watch task on drop.
     _task: JoinSet<()>,
 }
 
 impl AddressCache {
-    /// Starts to follow the store. Needs a tokio runtime.
+    /// Starts watching the store. Requires a Tokio runtime.
     pub(crate) fn follow(store: &ServiceStore) -> Self {
-        let taken = Arc::default();
+        let allocations = Arc::default();
         let follow = Follow::new(Arc::new(store.clone()), keys::ADDRESSES);
         let mut task = JoinSet::new();
-        task.spawn(keep(follow, Arc::clone(&taken)));
-        Self(Arc::new(Copied { taken, _task: task }))
+        task.spawn(sync_cache(follow, Arc::clone(&allocations)));
+        Self(Arc::new(Inner { allocations, _task: task }))
     }
 
-    /// An address of these ranges that nobody is known to have, and that is not reserved.
-    pub(super) fn free(
+    /// Picks an address in `ranges` that is neither cached as allocated nor reserved.
+    pub(super) fn pick_free(
         &self,
         subnet: Uuid,
         ranges: &[Range],
         is_reserved: impl Fn(IpAddr) -> bool,
     ) -> Option<IpAddr> {
-        let taken = lock(&self.0.taken);
-        let is_taken = |address| is_reserved(address) || taken.contains(&(subnet, address));
-        ipam::free(ranges, rand::random(), is_taken)
+        let allocations = lock(&self.0.allocations);
+        let is_taken = |address| is_reserved(address) || allocations.contains(&(subnet, address));
+        ipam::find_free(ranges, rand::random(), is_taken)
     }
 }
 
-fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
-    // Half of a change is as good as any other hint.
-    taken.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(allocations: &Mutex<Allocations>) -> MutexGuard<'_, Allocations> {
+    // Ignore poisoning: a partly applied update is still a valid hint.
+    allocations.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn keep(mut follow: Follow, taken: Arc<Mutex<Taken>>) {
-    let mut listed = Taken::new();
+async fn sync_cache(mut follow: Follow, allocations: Arc<Mutex<Allocations>>) {
+    let mut snapshot = Allocations::new();
     loop {
         match follow.next().await {
             Update::Page(Page { records, next, .. }) => {
-                listed.extend(records.iter().filter_map(|found| keys::place_of_address(&found.key)));
+                snapshot
+                    .extend(records.iter().filter_map(|record| keys::parse_subnet_and_address(&record.key)));
                 if next.is_none() {
-                    *lock(&taken) = mem::take(&mut listed);
+                    *lock(&allocations) = mem::take(&mut snapshot);
                 }
             }
             Update::Revision(Revision { events, .. }) => {
-                let mut taken = lock(&taken);
+                let mut allocations = lock(&allocations);
                 for Event { key, value, .. } in events {
-                    let Some(place) = keys::place_of_address(&key) else { continue };
+                    let Some(allocation) = keys::parse_subnet_and_address(&key) else { continue };
                     match value {
-                        Some(_owner) => taken.insert(place),
-                        None => taken.remove(&place),
+                        Some(_owner) => allocations.insert(allocation),
+                        None => allocations.remove(&allocation),
                     };
                 }
             }
-            Update::Lost(_why) => listed.clear(),
+            Update::Lost(_error) => snapshot.clear(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Assigns addresses to ports.
 //!
-//! Whose an address is, a key decides that the commit creates. So this only has to choose one that is likely to be free, and to tell whoever
-//! asks for one that is not.
+//! The commit claims an address by creating its key, which guarantees uniqueness. This module only picks an
+//! address that is probably free, and reports a requested one that is taken.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -10,189 +10,198 @@ use prismnet_fabric::Mac;
 use prismnet_proto::v1::FixedIpSpecs;
 use uuid::Uuid;
 
-use super::{EditError, Stored, read::keyed, transaction::Transaction};
+use super::{EditError, Stored, read::parse_keys, transaction::Transaction};
 use crate::{
     ipam,
     metadata::{
         ServiceStore,
         keys::{self, Kind},
-        records::{AddressOfPort, OwnerRecord, SubnetRecord},
+        records::{FixedAddress, OwnerRecord, SubnetRecord},
     },
     spec::{self, AddressRequest, Invalid},
 };
 
-/// What a port may have addresses of.
+/// The inputs for allocating one port's addresses.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Offer<'a> {
-    /// Those of its network.
+pub(super) struct AllocationContext<'a> {
+    /// The subnets of the port's network.
     pub(super) subnets: &'a [Stored<SubnetRecord>],
     pub(super) mac: Mac,
-    /// What it has already.
-    pub(super) before: &'a [AddressOfPort],
-    /// It may have a gateway's address, and then gets what is for others.
+    /// The port's addresses before the change.
+    pub(super) current: &'a [FixedAddress],
+    /// Whether the port may take a gateway address, and with it the subnet's routed traffic.
     pub(super) may_be_gateway: bool,
 }
 
 impl Transaction<'_, '_> {
-    /// The subnets stay of which a port has addresses now.
-    pub(super) fn keep_subnets(&mut self, subnets: &[Stored<SubnetRecord>], addresses: &[AddressOfPort]) {
-        let is_used = |subnet: &&Stored<SubnetRecord>| addresses.iter().any(|own| own.subnet == subnet.id);
-        subnets.iter().filter(is_used).for_each(|subnet| self.keep(Kind::Subnet, subnet));
+    /// Makes the commit conditional on the subnets of `addresses` being unchanged.
+    pub(super) fn guard_subnets(&mut self, subnets: &[Stored<SubnetRecord>], addresses: &[FixedAddress]) {
+        let is_used =
+            |subnet: &&Stored<SubnetRecord>| addresses.iter().any(|fixed_ip| fixed_ip.subnet == subnet.id);
+        subnets.iter().filter(is_used).for_each(|subnet| self.guard(Kind::Subnet, subnet));
     }
 
-    /// The addresses that are asked for.
-    pub(super) async fn wished(
+    /// Allocates the addresses in a request's `fixed_ips`.
+    pub(super) async fn allocate_requested(
         &self,
-        wanted: &FixedIpSpecs,
-        offer: Offer<'_>,
-    ) -> Result<Vec<AddressOfPort>, EditError> {
-        let wishes = spec::wishes(wanted)?;
-        // What is asked for by itself is not given for another wish.
-        let mut taken: Vec<IpAddr> = wishes.iter().filter_map(|wish| wish.address).collect();
+        requested: &FixedIpSpecs,
+        context: AllocationContext<'_>,
+    ) -> Result<Vec<FixedAddress>, EditError> {
+        let requests = spec::address_requests(requested)?;
+        // Reserve explicit addresses first, so that no other entry of the request gets them.
+        let mut taken: Vec<IpAddr> = requests.iter().filter_map(|request| request.address).collect();
         let mut addresses = Vec::new();
-        for (index, wish) in wishes.into_iter().enumerate() {
-            let granted = self.grant(wish, offer, &taken).await;
-            let granted = granted.map_err(|error| error.within("fixed_ips", index))?;
-            taken.push(granted.address);
-            addresses.push(granted);
+        for (index, request) in requests.into_iter().enumerate() {
+            let allocation = self.allocate(request, context, &taken).await;
+            let allocation = allocation.map_err(|error| error.within("fixed_ips", index))?;
+            taken.push(allocation.address);
+            addresses.push(allocation);
         }
         Ok(addresses)
     }
 
-    /// For a new port of which nothing is said: one of each family, and those that its guest makes itself, of each subnet where guests do.
-    pub(super) async fn usual_addresses(&self, offer: Offer<'_>) -> Result<Vec<AddressOfPort>, EditError> {
-        let is_made = |subnet: &&Stored<SubnetRecord>| ipam::self_made(&subnet.record, offer.mac).is_some();
-        let (made, told): (Vec<_>, Vec<_>) = offer.subnets.iter().partition(is_made);
-        let (ipv4, ipv6): (Vec<_>, Vec<_>) = told.into_iter().partition(|subnet| is_of(subnet, true));
+    /// Allocates addresses for a new port without `fixed_ips`: one per family, plus one in each SLAAC subnet.
+    pub(super) async fn allocate_defaults(
+        &self,
+        context: AllocationContext<'_>,
+    ) -> Result<Vec<FixedAddress>, EditError> {
+        let is_slaac =
+            |subnet: &&Stored<SubnetRecord>| ipam::slaac_address(&subnet.record, context.mac).is_some();
+        let (slaac, managed): (Vec<_>, Vec<_>) = context.subnets.iter().partition(is_slaac);
+        let (ipv4, ipv6): (Vec<_>, Vec<_>) = managed.into_iter().partition(|subnet| has_family(subnet, true));
         let mut choices = vec![ipv4, ipv6];
-        choices.extend(made.into_iter().map(|subnet| vec![subnet]));
+        choices.extend(slaac.into_iter().map(|subnet| vec![subnet]));
         choices.retain(|subnets| !subnets.is_empty());
         let mut addresses = Vec::new();
         for subnets in &choices {
-            addresses.push(self.any(subnets, offer.mac, &[]).await?);
+            addresses.push(self.allocate_any(subnets, context.mac, &[]).await?);
         }
         Ok(addresses)
     }
 
-    /// What the port has, but for addresses that the guest makes of its MAC address, which may be another one now.
-    pub(super) async fn remade(&self, offer: Offer<'_>) -> Result<Vec<AddressOfPort>, EditError> {
+    /// Returns the port's current addresses, with the SLAAC ones derived again from its possibly changed MAC
+    /// address.
+    pub(super) async fn rederive_slaac_addresses(
+        &self,
+        context: AllocationContext<'_>,
+    ) -> Result<Vec<FixedAddress>, EditError> {
         let mut addresses = Vec::new();
-        for own in offer.before {
-            let subnet = offer.subnets.iter().find(|subnet| subnet.id == own.subnet);
-            let made = subnet.and_then(|subnet| ipam::self_made(&subnet.record, offer.mac));
-            let after = AddressOfPort { address: made.unwrap_or(own.address), ..*own };
-            self.ensure_free(after, offer.before).await?;
+        for fixed_ip in context.current {
+            let subnet = context.subnets.iter().find(|subnet| subnet.id == fixed_ip.subnet);
+            let slaac_address = subnet.and_then(|subnet| ipam::slaac_address(&subnet.record, context.mac));
+            let after = FixedAddress { address: slaac_address.unwrap_or(fixed_ip.address), ..*fixed_ip };
+            self.ensure_free(after, context.current).await?;
             addresses.push(after);
         }
         Ok(addresses)
     }
 
-    /// The address that is wished for, or one that the port has, or a free one. `taken` is spoken for by the rest of the request.
-    pub(super) async fn grant(
+    /// Allocates the requested address. If the request has none, reuses a current address or picks a free
+    /// one. `taken` lists the addresses used by the rest of the request.
+    pub(super) async fn allocate(
         &self,
-        wish: AddressRequest<'_>,
-        offer: Offer<'_>,
+        request: AddressRequest<'_>,
+        context: AllocationContext<'_>,
         taken: &[IpAddr],
-    ) -> Result<AddressOfPort, EditError> {
-        let mut subnets: Vec<&Stored<SubnetRecord>> = offer.subnets.iter().collect();
-        if let Some(named) = wish.subnet {
-            let id = named.parse::<Uuid>().ok();
-            subnets.retain(|subnet| id.map_or(subnet.record.name == named, |id| subnet.id == id));
+    ) -> Result<FixedAddress, EditError> {
+        let mut subnets: Vec<&Stored<SubnetRecord>> = context.subnets.iter().collect();
+        if let Some(name_or_id) = request.subnet {
+            let id = name_or_id.parse::<Uuid>().ok();
+            subnets.retain(|subnet| id.map_or(subnet.record.name == name_or_id, |id| subnet.id == id));
             if subnets.is_empty() {
-                return Err(EditError::Missing { kind: Kind::Subnet, named: named.to_owned() });
+                return Err(EditError::Missing { kind: Kind::Subnet, name_or_id: name_or_id.to_owned() });
             }
         }
-        let Some(address) = wish.address else {
-            let is_kept = |own: &&AddressOfPort| {
-                let subnet = subnets.iter().find(|subnet| subnet.id == own.subnet);
-                let may_stay = subnet.is_some_and(|subnet| {
-                    ipam::self_made(&subnet.record, offer.mac).is_none_or(|made| made == own.address)
+        let Some(address) = request.address else {
+            let is_reusable = |fixed_ip: &&FixedAddress| {
+                let subnet = subnets.iter().find(|subnet| subnet.id == fixed_ip.subnet);
+                let is_valid = subnet.is_some_and(|subnet| {
+                    ipam::slaac_address(&subnet.record, context.mac)
+                        .is_none_or(|slaac_address| slaac_address == fixed_ip.address)
                 });
-                may_stay && !taken.contains(&own.address)
+                is_valid && !taken.contains(&fixed_ip.address)
             };
-            let kept = offer.before.iter().find(is_kept);
-            return match kept {
-                Some(kept) => Ok(*kept),
-                None => self.any(&subnets, offer.mac, taken).await,
+            let reusable = context.current.iter().find(is_reusable);
+            return match reusable {
+                Some(reusable) => Ok(*reusable),
+                None => self.allocate_any(&subnets, context.mac, taken).await,
             };
         };
         let Some(subnet) = subnets.iter().find(|subnet| subnet.record.cidr.contains(&address)) else {
             let cidrs = subnets.iter().map(|subnet| subnet.record.cidr.to_string()).collect::<Vec<_>>();
             return Err(Invalid::new("address", address, format!("one of {}", cidrs.join(", "))).into());
         };
-        ensure_fits(&subnet.record, address, offer)?;
-        if offer.before.iter().all(|own| own.address != address)
-            && self.reserved_in(subnet).await?.contains(&address)
+        ensure_assignable(&subnet.record, address, context)?;
+        if context.current.iter().all(|fixed_ip| fixed_ip.address != address)
+            && self.reserved_addresses(subnet).await?.contains(&address)
         {
-            return Err(Invalid::new(
-                "address",
-                address,
-                "another address; a node of the cloud has this one",
-            )
-            .into());
+            let accepted = "another address; a node of the cloud has this one";
+            return Err(Invalid::new("address", address, accepted).into());
         }
-        let granted = AddressOfPort { subnet: subnet.id, address };
-        self.ensure_free(granted, offer.before).await?;
-        Ok(granted)
+        let allocation = FixedAddress { subnet: subnet.id, address };
+        self.ensure_free(allocation, context.current).await?;
+        Ok(allocation)
     }
 
-    /// A free address of one of these subnets, if possible of IPv4.
-    async fn any(
+    /// Picks a free address from one of `subnets`, preferring IPv4.
+    async fn allocate_any(
         &self,
         subnets: &[&Stored<SubnetRecord>],
         mac: Mac,
         taken: &[IpAddr],
-    ) -> Result<AddressOfPort, EditError> {
+    ) -> Result<FixedAddress, EditError> {
         let mut subnets = subnets.to_vec();
-        subnets.sort_by_key(|subnet| !is_of(subnet, true));
-        let mut full = None;
+        subnets.sort_by_key(|subnet| !has_family(subnet, true));
+        let mut exhausted = None;
         for subnet in subnets {
-            if let Some(address) = self.free(subnet, mac, taken).await? {
-                return Ok(AddressOfPort { subnet: subnet.id, address });
+            if let Some(address) = self.find_free_address(subnet, mac, taken).await? {
+                return Ok(FixedAddress { subnet: subnet.id, address });
             }
-            full = Some(subnet.record.cidr);
+            exhausted = Some(subnet.record.cidr);
         }
-        let without = || Invalid::new("address", "any", "none, as the network has no subnet");
-        Err(full.map_or_else(|| without().into(), |subnet| EditError::NoneLeft { subnet }))
+        let no_subnet = || Invalid::new("address", "any", "none, as the network has no subnet");
+        Err(exhausted.map_or_else(|| no_subnet().into(), |subnet| EditError::SubnetExhausted { subnet }))
     }
 
-    /// A free address of a subnet, if there is one.
-    async fn free(
+    /// Picks a free address in a subnet, or returns `None` if it is full.
+    async fn find_free_address(
         &self,
         subnet: &Stored<SubnetRecord>,
         mac: Mac,
         taken: &[IpAddr],
     ) -> Result<Option<IpAddr>, EditError> {
-        let (id, record, store) = (subnet.id, &subnet.record, self.records.store());
-        let of_nodes = self.reserved_in(subnet).await?;
+        let id = subnet.id;
+        let record = &subnet.record;
+        let store = self.records.store();
+        let node_addresses = self.reserved_addresses(subnet).await?;
         let is_reserved = |address: IpAddr| {
-            record.gateway == Some(address) || of_nodes.contains(&address) || taken.contains(&address)
+            record.gateway == Some(address) || node_addresses.contains(&address) || taken.contains(&address)
         };
-        if let Some(address) = ipam::self_made(record, mac) {
-            // Only who has the same MAC address has it, and the commit finds that out.
+        if let Some(address) = ipam::slaac_address(record, mac) {
+            // Only a port with the same MAC address could have this address, and the commit detects that.
             return Ok(Some(address).filter(|address| !is_reserved(*address)));
         }
-        if let Some(address) = self.known.free(id, &record.ranges, is_reserved)
-            // Whether somebody has it all the same, the commit finds out.
+        if let Some(address) = self.address_cache.pick_free(id, &record.ranges, is_reserved)
+            // The first attempt trusts the cache, because the commit detects a collision.
             && (self.records.is_first()
                 || read::<OwnerRecord>(store, &keys::address(id, address)).await?.is_none())
         {
             return Ok(Some(address));
         }
-        // What is known here may be old. Nobody is told that a subnet is full before the store itself says so.
-        let given = given(store, id).await?;
-        let is_taken = |address: IpAddr| is_reserved(address) || given.contains(&address);
-        Ok(ipam::free(&record.ranges, rand::random(), is_taken))
+        // The cache may be stale, so read the store before reporting the subnet as full.
+        let allocated = allocated_addresses(store, id).await?;
+        let is_taken = |address: IpAddr| is_reserved(address) || allocated.contains(&address);
+        Ok(ipam::find_free(&record.ranges, rand::random(), is_taken))
     }
 
-    /// Refuses an address that somebody else has.
+    /// Fails if another port has the address.
     pub(super) async fn ensure_free(
         &self,
-        wanted: AddressOfPort,
-        own: &[AddressOfPort],
+        requested: FixedAddress,
+        current: &[FixedAddress],
     ) -> Result<(), EditError> {
-        let AddressOfPort { subnet, address } = wanted;
-        if own.contains(&wanted) {
+        let FixedAddress { subnet, address } = requested;
+        if current.contains(&requested) {
             return Ok(());
         }
         match read::<OwnerRecord>(self.records.store(), &keys::address(subnet, address)).await? {
@@ -202,29 +211,35 @@ impl Transaction<'_, '_> {
     }
 }
 
-fn is_of(subnet: &Stored<SubnetRecord>, is_ipv4: bool) -> bool {
+fn has_family(subnet: &Stored<SubnetRecord>, is_ipv4: bool) -> bool {
     subnet.record.cidr.addr().is_ipv4() == is_ipv4
 }
 
-/// Refuses an address that the guest could not have.
-fn ensure_fits(subnet: &SubnetRecord, address: IpAddr, offer: Offer<'_>) -> Result<(), Invalid> {
-    let (first, last) = ipam::usable(subnet.cidr);
+/// Rejects an address that is unusable in the subnet, is a gateway that the port may not take, or differs
+/// from the SLAAC address.
+fn ensure_assignable(
+    subnet: &SubnetRecord,
+    address: IpAddr,
+    context: AllocationContext<'_>,
+) -> Result<(), Invalid> {
+    let (first, last) = ipam::usable_range(subnet.cidr);
     if !(first..=last).contains(&address) {
         return Err(Invalid::new("address", address, format!("{first} to {last}")));
     }
-    if subnet.gateway == Some(address) && !offer.may_be_gateway {
+    if subnet.gateway == Some(address) && !context.may_be_gateway {
         let accepted = "another address: this is the gateway's, and the network is not the project's own";
         return Err(Invalid::new("address", address, accepted));
     }
-    match ipam::self_made(subnet, offer.mac) {
-        Some(made) if made != address => {
-            Err(Invalid::new("address", address, format!("{made}, which guests derive from the MAC address")))
-        }
+    match ipam::slaac_address(subnet, context.mac) {
+        Some(slaac_address) if slaac_address != address => Err(Invalid::new(
+            "address",
+            address,
+            format!("{slaac_address}, which guests derive from the MAC address"),
+        )),
         _ => Ok(()),
     }
 }
 
-/// The addresses of a subnet that ports have.
-async fn given(store: &ServiceStore, subnet: Uuid) -> Result<BTreeSet<IpAddr>, EditError> {
-    Ok(keyed(store, &keys::addresses(subnet), keys::address_of).await?.into_iter().collect())
+async fn allocated_addresses(store: &ServiceStore, subnet: Uuid) -> Result<BTreeSet<IpAddr>, EditError> {
+    Ok(parse_keys(store, &keys::addresses(subnet), keys::parse_address).await?.into_iter().collect())
 }

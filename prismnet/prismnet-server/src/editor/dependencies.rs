@@ -1,89 +1,106 @@
 //! Dependencies between resources, which prevent deleting one that is in use.
 //!
-//! Uses of kinds that only newer processes know are heeded as well, so that an old process leaves nothing behind that hangs on nothing.
+//! Dependents of kinds that only newer versions know also block deletion, so that an older process never
+//! leaves dangling references.
 
 use std::collections::BTreeSet;
 
 use metadata_store::{MetadataStore as _, Page};
 use uuid::Uuid;
 
-use super::{EditError, read::home, transaction::Transaction};
+use super::{EditError, read::owning_project, transaction::Transaction};
 use crate::metadata::{
     keys::{self, Kind},
     records::UseRecord,
 };
 
 impl Transaction<'_, '_> {
-    /// Notes that something cannot be without something else.
-    pub(super) fn bind(&mut self, id: Uuid, (kind, user): (Kind, Uuid)) -> Result<(), EditError> {
-        Ok(self.records.put_along(keys::used_by(id, kind, user), &UseRecord {})?)
-    }
-
-    /// It can again.
-    pub(super) fn unbind(&mut self, id: Uuid, (kind, user): (Kind, Uuid)) {
-        self.records.delete_along(keys::used_by(id, kind, user));
-    }
-
-    /// Notes what something needs after the change, and before has needed.
-    pub(super) fn rebind(
+    /// Records that `dependent` uses the resource `id`.
+    pub(super) fn add_dependency(
         &mut self,
-        user: (Kind, Uuid),
+        id: Uuid,
+        (kind, dependent): (Kind, Uuid),
+    ) -> Result<(), EditError> {
+        Ok(self.records.put_unchecked(keys::used_by(id, kind, dependent), &UseRecord {})?)
+    }
+
+    pub(super) fn remove_dependency(&mut self, id: Uuid, (kind, dependent): (Kind, Uuid)) {
+        self.records.delete_unchecked(keys::used_by(id, kind, dependent));
+    }
+
+    /// Replaces the set of resources that `dependent` uses.
+    pub(super) fn update_dependencies(
+        &mut self,
+        dependent: (Kind, Uuid),
         before: &BTreeSet<Uuid>,
         after: &BTreeSet<Uuid>,
     ) -> Result<(), EditError> {
-        before.difference(after).for_each(|id| self.unbind(*id, user));
-        after.difference(before).try_for_each(|id| self.bind(*id, user))
+        before.difference(after).for_each(|id| self.remove_dependency(*id, dependent));
+        after.difference(before).try_for_each(|id| self.add_dependency(*id, dependent))
     }
 
-    /// Makes sure that nothing needs what is deleted.
+    /// Fails if any resource depends on `id`, now or at commit time.
     pub(super) async fn ensure_unused(&mut self, kind: Kind, id: Uuid) -> Result<(), EditError> {
-        self.ensure_none(kind, keys::uses(id)).await
+        self.ensure_no_dependents(kind, keys::uses(id)).await
     }
 
-    /// Makes sure that nothing of a kind needs something.
-    pub(super) async fn ensure_unused_by(&mut self, kind: Kind, id: Uuid, by: Kind) -> Result<(), EditError> {
-        self.ensure_none(kind, keys::uses_by(id, by)).await
+    /// Like [`Self::ensure_unused`], for dependents of one kind.
+    pub(super) async fn ensure_unused_by(
+        &mut self,
+        kind: Kind,
+        id: Uuid,
+        dependent_kind: Kind,
+    ) -> Result<(), EditError> {
+        self.ensure_no_dependents(kind, keys::uses_by_kind(id, dependent_kind)).await
     }
 
-    async fn ensure_none(&mut self, kind: Kind, prefix: String) -> Result<(), EditError> {
-        let found = self.records.store().scan(&prefix, 1, None).await?;
-        if let Some(user) = found.records.first() {
-            return Err(self.in_use(kind, &user.key).await?);
+    async fn ensure_no_dependents(&mut self, kind: Kind, prefix: String) -> Result<(), EditError> {
+        let page = self.records.store().scan(&prefix, 1, None).await?;
+        if let Some(dependent) = page.records.first() {
+            return Err(self.in_use_error(kind, &dependent.key).await?);
         }
-        self.records.keep_empty(prefix);
+        self.records.require_empty_prefix(prefix);
         Ok(())
     }
 
-    /// Why something is not deleted, by the key that notes a use.
-    async fn in_use(&self, kind: Kind, key: &str) -> Result<EditError, EditError> {
-        let (by, user) = keys::user(key);
-        let home = match keys::id_of(key) {
-            Some(id) => home(self.records.store(), id).await?,
+    /// Builds the error for a dependency's key, hiding the dependent's ID if it is in another project.
+    async fn in_use_error(&self, kind: Kind, key: &str) -> Result<EditError, EditError> {
+        let (dependent_kind, dependent) = keys::parse_dependent(key);
+        let owner = match keys::id_of(key) {
+            Some(id) => owning_project(self.records.store(), id).await?,
             None => None,
         };
-        Ok(match home {
-            Some(home) if home != self.project => {
-                EditError::in_use(kind, &format!("another project's {by}"), "")
+        Ok(match owner {
+            Some(owner) if owner != self.project => {
+                EditError::in_use(kind, &format!("another project's {dependent_kind}"), "")
             }
-            _ => EditError::in_use(kind, by, user),
+            _ => EditError::in_use(kind, dependent_kind, dependent),
         })
     }
 
-    /// What of one kind cannot be without something. Any other kind is an error: it does not go along.
-    pub(super) async fn users(&self, kind: Kind, id: Uuid, by: Kind) -> Result<Vec<Uuid>, EditError> {
-        let (prefix, expected) = (keys::uses(id), keys::uses_by(id, by));
-        let (mut users, mut token) = (Vec::new(), None);
+    /// Lists the dependents of `id`, which the caller then deletes or detaches. Fails if any is not of
+    /// `dependent_kind`.
+    pub(super) async fn dependents(
+        &self,
+        kind: Kind,
+        id: Uuid,
+        dependent_kind: Kind,
+    ) -> Result<Vec<Uuid>, EditError> {
+        let prefix = keys::uses(id);
+        let expected = keys::uses_by_kind(id, dependent_kind);
+        let mut dependents = Vec::new();
+        let mut token = None;
         loop {
             let Page { records, next, .. } = self.records.store().scan(&prefix, 0, token.as_ref()).await?;
-            for found in records {
-                if !found.key.starts_with(&expected) {
-                    return Err(self.in_use(kind, &found.key).await?);
+            for record in records {
+                if !record.key.starts_with(&expected) {
+                    return Err(self.in_use_error(kind, &record.key).await?);
                 }
-                users.extend(keys::id_of(&found.key));
+                dependents.extend(keys::id_of(&record.key));
             }
             token = next;
             if token.is_none() {
-                return Ok(users);
+                return Ok(dependents);
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Limits the use of external and shared networks: which projects may use them, and how many addresses each may hold.
+//! Limits the use of external and shared networks: which projects may use them, and how many addresses each
+//! may hold.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,7 @@ use metadata_store::{Record, Scan, StoreError};
 use photon_records::scan_all;
 use uuid::Uuid;
 
-use super::{EditError, Editor, Stored, read::open_networks, transaction::Transaction};
+use super::{EditError, Editor, Stored, read::public_networks, transaction::Transaction};
 use crate::{
     budget::EXTERNAL_ADDRESS,
     ipam,
@@ -16,14 +17,15 @@ use crate::{
         keys::{self, Kind},
         records::{NetworkRecord, OwnerRecord, PortRecord, SubnetRecord},
     },
-    spec::{ADDRESSES_MAX, Invalid, called},
+    spec::{ADDRESSES_MAX, Invalid, name_or_id},
 };
 
-/// The operator's limit, or else half of the subnet's pool.
+/// Returns the limit set by an operator, or else the larger of half the subnet's pool and the project's prior
+/// usage.
 fn address_limit(budgets: &BudgetsRecord, subnet: &Stored<SubnetRecord>) -> u64 {
     let pool = subnet.record.ranges.iter().copied().map(ipam::size).fold(0, u128::saturating_add);
-    // A subnet without a pool has only addresses that are requested by name.
-    let pool = if pool == 0 { ipam::size(ipam::usable(subnet.record.cidr)) } else { pool };
+    // A subnet without a pool has only explicitly requested addresses.
+    let pool = if pool == 0 { ipam::size(ipam::usable_range(subnet.record.cidr)) } else { pool };
     let half = u64::try_from(pool.div_ceil(2)).unwrap_or(u64::MAX);
     let default = half.max(budgets.prior_addresses.get(&subnet.id).copied().unwrap_or(0));
     budgets.limits.get(EXTERNAL_ADDRESS).copied().unwrap_or(default)
@@ -39,18 +41,19 @@ async fn count_addresses(store: &ServiceStore, subnet: Uuid, project: &str) -> R
 }
 
 impl Editor {
-    /// A project's addresses and limit in the external or shared subnet where it has the fewest left.
+    /// Returns a project's usage and limit in the external or shared subnet where it has the fewest addresses
+    /// left.
     pub(crate) async fn external_usage(
         &self,
         project: &str,
         budgets: &BudgetsRecord,
     ) -> Result<Option<(u64, u64)>, EditError> {
         let mut usage = Vec::new();
-        let networks = open_networks(self.store()).await?;
+        let networks = public_networks(self.store()).await?;
         for network in
             networks.iter().filter(|network| network.project != project && network.record.admits(project))
         {
-            for id in self.of_network(network.id).await? {
+            for id in self.subnet_ids(network.id).await? {
                 let subnet = match self.object(Kind::Subnet, &network.project, id).await {
                     Err(EditError::Missing { .. }) => continue,
                     subnet => subnet?,
@@ -66,7 +69,7 @@ impl Editor {
 }
 
 impl Transaction<'_, '_> {
-    /// Checks the creation, change or deletion of a port, if it is in another project's network.
+    /// Enforces the allowed projects and the address budget for a port in another project's network.
     pub(super) async fn charge_external(
         &mut self,
         before: Option<&PortRecord>,
@@ -82,19 +85,23 @@ impl Transaction<'_, '_> {
         }
         if before.is_none() && !network.record.admits(self.project) {
             let accepted = "a network that the project may use; an operator decides that with photon net update --projects";
-            return Err(Invalid::new("network", called(&network.record.name, network.id), accepted).into());
+            return Err(
+                Invalid::new("network", name_or_id(&network.record.name, network.id), accepted).into()
+            );
         }
         let key = keys::budgets(self.project);
         let (version, stored) = self.records.read::<BudgetsRecord>(&key).await?.unwrap_or_default();
         let mut budgets = stored.clone();
-        let used_max = (self.held.of(Kind::Port).0 + 1) * ADDRESSES_MAX as u64;
-        // Concurrent changes of the project must count again.
-        self.held.tie();
+        let used_max = (self.usage.usage_and_limit(Kind::Port).0 + 1) * ADDRESSES_MAX as u64;
+        // Force a conflict with concurrent changes in the project, so that they recount.
+        self.usage.mark_dirty();
         for subnet in self.subnets_of(&network).await? {
-            let [old, new] = [before, after].map(|port| {
+            let count_in_subnet = |port: Option<&PortRecord>| {
                 let addresses = port.iter().flat_map(|port| &port.addresses);
                 addresses.filter(|address| address.subnet == subnet.id).count() as u64
-            });
+            };
+            let old = count_in_subnet(before);
+            let new = count_in_subnet(after);
             let limit = address_limit(&budgets, &subnet);
             if old == new || used_max <= limit {
                 continue;

@@ -1,4 +1,4 @@
-//! Changes of floating IPs.
+//! Creates, updates and deletes floating IPs.
 
 use metadata_store::Version;
 use prismnet_proto::v1::FloatingIpSpec;
@@ -9,44 +9,45 @@ use crate::{
     metadata::{
         keys::{self, Kind},
         owners,
-        records::{FloatingIpRecord, Notes},
+        records::{Annotations, FloatingIpRecord},
     },
     spec,
 };
 
-/// Takes an address of an external network for the project, and for a port if one is named.
+/// Allocates a floating IP in an external network, and associates it with a port if one is given.
 #[derive(Debug)]
 pub(crate) struct CreateFloatingIp<'a> {
     pub(crate) spec: &'a FloatingIpSpec,
 }
 
 impl Change for CreateFloatingIp<'_> {
-    type Made = (Uuid, FloatingIpRecord);
+    type Output = (Uuid, FloatingIpRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let wanted = spec::given_address("address", &self.spec.address)?;
-        let network = transaction.external(&self.spec.external_network).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let requested = spec::parse_optional_address("address", &self.spec.address)?;
+        let network = transaction.external_network(&self.spec.external_network).await?;
         let id = Uuid::now_v7();
-        transaction.held.gain(Kind::FloatingIp, 1)?;
-        let (holder, address) = transaction.enter(&network, (owners::FLOATING_IP, id), wanted).await?;
-        let new = FloatingIpRecord {
+        transaction.usage.allocate(Kind::FloatingIp, 1)?;
+        let (port_id, address) =
+            transaction.add_external_port(&network, (owners::FLOATING_IP, id), requested).await?;
+        let initial = FloatingIpRecord {
             network: network.id,
-            holder,
+            holder: port_id,
             address,
             target: None,
             dns_name: String::new(),
             description: String::new(),
             stamp: transaction.stamp(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
-        let mut record = spec::floating_ip(self.spec, new)?;
-        transaction.aim(id, self.spec, &mut record).await?;
+        let mut record = spec::floating_ip(self.spec, initial)?;
+        transaction.update_association(id, self.spec, &mut record).await?;
         transaction.add(Kind::FloatingIp, id, &record)?;
         Ok((id, record))
     }
 }
 
-/// Gives a floating IP to another port, or to none.
+/// Updates a floating IP, including its association with a port.
 #[derive(Debug)]
 pub(crate) struct UpdateFloatingIp<'a> {
     pub(crate) id: Uuid,
@@ -55,25 +56,22 @@ pub(crate) struct UpdateFloatingIp<'a> {
 }
 
 impl Change for UpdateFloatingIp<'_> {
-    type Made = FloatingIpRecord;
+    type Output = FloatingIpRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, FloatingIpRecord) =
-            transaction.expected(Kind::FloatingIp, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::FloatingIp, self.id, self.expected).await?;
         spec::ensure_same_address(self.spec, &before)?;
         let stamp = transaction.restamp(&before.stamp);
         let mut record = FloatingIpRecord { stamp, ..spec::floating_ip(self.spec, before)? };
-        transaction.aim(self.id, self.spec, &mut record).await?;
-        transaction.records.replace(
-            keys::object(Kind::FloatingIp, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        transaction.update_association(self.id, self.spec, &mut record).await?;
+        let key = keys::object(Kind::FloatingIp, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
 
-/// Gives a floating IP back.
+/// Releases a floating IP.
 #[derive(Debug)]
 pub(crate) struct DeleteFloatingIp {
     pub(crate) id: Uuid,
@@ -81,14 +79,14 @@ pub(crate) struct DeleteFloatingIp {
 }
 
 impl Change for DeleteFloatingIp {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, FloatingIpRecord) =
-            transaction.expected(Kind::FloatingIp, self.id, self.expected).await?;
-        transaction.retarget(self.id, record.target, None)?;
-        transaction.leave(record.holder).await?;
-        transaction.held.lose(Kind::FloatingIp, 1);
+            transaction.object_at_version(Kind::FloatingIp, self.id, self.expected).await?;
+        transaction.update_target_dependencies(self.id, record.target, None)?;
+        transaction.remove_managed_port(record.holder).await?;
+        transaction.usage.release(Kind::FloatingIp, 1);
         transaction.remove(Kind::FloatingIp, self.id, version);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Changes of security groups.
+//! Creates, updates and deletes security groups.
 
 use metadata_store::Version;
 use prismnet_proto::v1::{RuleSpec, SecurityGroupSpec};
@@ -6,12 +6,12 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    transaction::{Transaction, USUAL_GROUP},
+    transaction::{DEFAULT_GROUP, Transaction},
 };
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{GroupRecord, Notes, RemoteRecord, RuleRecord},
+        records::{Annotations, GroupRecord, RemoteRecord, RuleRecord},
     },
     spec,
 };
@@ -21,39 +21,39 @@ use crate::{
 pub(crate) struct CreateGroup<'a> {
     pub(crate) spec: &'a SecurityGroupSpec,
     pub(crate) rules: &'a [RuleSpec],
-    /// Its ports may not send everything.
+    /// Omits the default rules that allow all egress.
     pub(crate) without_egress: bool,
 }
 
 impl Change for CreateGroup<'_> {
-    type Made = (Uuid, GroupRecord);
+    type Output = (Uuid, GroupRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let record = GroupRecord { stamp: transaction.stamp(), ..spec::group(self.spec, None)? };
         let id = transaction.add_group(&record).await?;
         let mut rules = match self.without_egress {
             true => Vec::new(),
-            false => transaction.everything(true, RemoteRecord::Anybody).to_vec(),
+            false => transaction.allow_all_rules(true, RemoteRecord::Anybody).to_vec(),
         };
-        rules.extend(transaction.read_rules(self.rules).await?);
+        rules.extend(transaction.resolve_rules(self.rules).await?);
         transaction.add_rules(id, rules).await?;
         Ok((id, record))
     }
 }
 
-/// Creates the security group of ports for which none is named, before there is any that needs it.
+/// Creates the project's `default` security group before any port needs it.
 #[derive(Debug)]
-pub(crate) struct CreateUsualGroup;
+pub(crate) struct CreateDefaultGroup;
 
-impl Change for CreateUsualGroup {
-    type Made = (Uuid, GroupRecord);
+impl Change for CreateDefaultGroup {
+    type Output = (Uuid, GroupRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        transaction.add_usual_group().await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        transaction.add_default_group().await
     }
 }
 
-/// Changes a security group, but not its rules.
+/// Updates a security group's attributes, but not its rules.
 #[derive(Debug)]
 pub(crate) struct UpdateGroup<'a> {
     pub(crate) id: Uuid,
@@ -62,27 +62,24 @@ pub(crate) struct UpdateGroup<'a> {
 }
 
 impl Change for UpdateGroup<'_> {
-    type Made = GroupRecord;
+    type Output = GroupRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, GroupRecord) =
-            transaction.expected(Kind::Group, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Group, self.id, self.expected).await?;
         let record = spec::group(self.spec, Some(before.clone()))?;
         let record = GroupRecord { stamp: transaction.restamp(&before.stamp), ..record };
-        if transaction.is_neutrons && before.name == USUAL_GROUP && record.name != USUAL_GROUP {
+        if transaction.has_neutron_semantics && before.name == DEFAULT_GROUP && record.name != DEFAULT_GROUP {
             return Err(EditError::Conflict("the default security group cannot be renamed"));
         }
         transaction.rename(Kind::Group, self.id, &before.name, &record.name).await?;
-        transaction.records.replace(
-            keys::object(Kind::Group, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        let key = keys::object(Kind::Group, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
 
-/// Deletes a security group with its rules. No port may be in it, and no rule of another group may name it.
+/// Deletes a security group with its rules. Fails if a port or another group's rule references it.
 #[derive(Debug)]
 pub(crate) struct DeleteGroup {
     pub(crate) id: Uuid,
@@ -90,15 +87,16 @@ pub(crate) struct DeleteGroup {
 }
 
 impl Change for DeleteGroup {
-    /// Whether it is gone. What does not fit into one commit needs another one.
-    type Made = bool;
+    /// Whether the deletion is complete. If not, the caller repeats it for the rules that did not fit in this
+    /// commit.
+    type Output = bool;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, GroupRecord) =
-            transaction.expected(Kind::Group, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Group, self.id, self.expected).await?;
         transaction.ensure_unused(Kind::Group, self.id).await?;
         if !transaction.remove_rules(self.id).await? {
-            transaction.held.begin_to_lose(self.id);
+            transaction.usage.begin_deletion(self.id);
             return Ok(false);
         }
         transaction.remove_group(self.id, (version, &record)).await?;
@@ -109,27 +107,27 @@ impl Change for DeleteGroup {
 impl Transaction<'_, '_> {
     async fn add_group(&mut self, record: &GroupRecord) -> Result<Uuid, EditError> {
         let id = Uuid::now_v7();
-        self.held.gain(Kind::Group, 1)?;
+        self.usage.allocate(Kind::Group, 1)?;
         self.rename(Kind::Group, id, "", &record.name).await?;
         self.add(Kind::Group, id, record)?;
         Ok(id)
     }
 
-    /// Takes away a group that has no rules any more.
+    /// Deletes a group whose rules are already removed.
     pub(super) async fn remove_group(
         &mut self,
         id: Uuid,
         (version, record): (Version, &GroupRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Kind::Group, 1);
-        self.held.has_lost(id);
+        self.usage.release(Kind::Group, 1);
+        self.usage.finish_deletion(id);
         self.rename(Kind::Group, id, &record.name, "").await?;
         self.remove(Kind::Group, id, version);
         Ok(())
     }
 
-    /// Rules that allow everything to or from somebody, of both families.
-    fn everything(&self, is_egress: bool, remote: RemoteRecord) -> [RuleRecord; 2] {
+    /// Returns an IPv4 and an IPv6 rule that allow all traffic to or from `remote`.
+    fn allow_all_rules(&self, is_egress: bool, remote: RemoteRecord) -> [RuleRecord; 2] {
         [false, true].map(|is_ipv6| RuleRecord {
             is_egress,
             is_ipv6,
@@ -139,45 +137,47 @@ impl Transaction<'_, '_> {
             remote,
             description: String::new(),
             stamp: self.stamp(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         })
     }
 
-    /// The security group of ports for which none is named. The first one that needs it makes it.
-    pub(super) async fn usual_group(&mut self) -> Result<Uuid, EditError> {
-        let named = self.records.named(&keys::name(Kind::Group, self.project, USUAL_GROUP)).await?;
-        match named.first() {
+    /// Returns the ID of the project's `default` group, creating the group on first use.
+    pub(super) async fn default_group(&mut self) -> Result<Uuid, EditError> {
+        let ids = self.records.named(&keys::name(Kind::Group, self.project, DEFAULT_GROUP)).await?;
+        match ids.first() {
             Some(id) => Ok(*id),
-            None => self.add_usual_group().await.map(|(id, _)| id),
+            None => self.add_default_group().await.map(|(id, _)| id),
         }
     }
 
-    /// Its ports may send everything, and reach each other.
-    async fn add_usual_group(&mut self) -> Result<(Uuid, GroupRecord), EditError> {
+    /// Creates the `default` group, which allows all egress and all traffic between its ports.
+    async fn add_default_group(&mut self) -> Result<(Uuid, GroupRecord), EditError> {
         let record = GroupRecord {
-            name: USUAL_GROUP.to_owned(),
+            name: DEFAULT_GROUP.to_owned(),
             description: "Ports for which no security group was named".to_owned(),
             stamp: self.stamp(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
         let id = self.add_group(&record).await?;
-        let (out, own) = (RemoteRecord::Anybody, RemoteRecord::Group(id));
-        let rules = [self.everything(true, out), self.everything(false, own)].concat();
+        let egress = self.allow_all_rules(true, RemoteRecord::Anybody);
+        let ingress = self.allow_all_rules(false, RemoteRecord::Group(id));
+        let rules = [egress, ingress].concat();
         self.add_rules(id, rules).await?;
         Ok((id, record))
     }
 
-    /// Makes sure that there is a security group, and that it stays.
-    pub(super) async fn keep_group(&mut self, id: Uuid) -> Result<(), EditError> {
+    /// Checks that a security group exists and is not being deleted, and makes the commit conditional on
+    /// that.
+    pub(super) async fn guard_group(&mut self, id: Uuid) -> Result<(), EditError> {
         let key = keys::object(Kind::Group, self.project, id);
-        // It may be one that this change makes.
-        if self.records.keeps(&key) {
+        // This transaction may have created or guarded the group already.
+        if self.records.has_version_check(&key) {
             return Ok(());
         }
         let (version, _): (_, GroupRecord) = self.object(Kind::Group, id).await?;
-        self.held.ensure_stays(Kind::Group, id)?;
-        self.depend_on_held();
-        self.records.keep(key, version);
+        self.usage.ensure_not_deleting(Kind::Group, id)?;
+        self.guard_usage();
+        self.records.require_unchanged(key, version);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Changes where networks meet the nodes: default networks, the nodes' own ports, load balancers' addresses, and shared addresses.
+//! Changes that involve the nodes: default networks, host ports, load balancer VIPs and shared addresses.
 
 use std::{collections::BTreeSet, net::IpAddr, slice};
 
@@ -11,7 +11,8 @@ use prismnet_proto::{
 use uuid::Uuid;
 
 use super::{
-    AddRules, Change, CreateNetwork, EditError, Editor, Stored, addresses::Offer, transaction::Transaction,
+    AddRules, Change, CreateNetwork, EditError, Editor, Stored, addresses::AllocationContext,
+    transaction::Transaction,
 };
 use crate::{
     metadata::{
@@ -24,9 +25,9 @@ use crate::{
 };
 
 const DEFAULT: &str = "default";
-/// A default network gets the first of these that is far from all addresses of the nodes.
+/// A default network gets the first of these whose /16 contains no node address.
 const SUBNETS: [&str; 3] = ["10.213.0.0/22", "172.29.212.0/22", "192.168.212.0/22"];
-/// Shared addresses that one port has at a time.
+/// The maximum number of shared addresses that a port can claim.
 const CLAIMS_MAX: usize = 256;
 
 /// Creates the network called `default`, unless the project has it.
@@ -34,39 +35,39 @@ const CLAIMS_MAX: usize = 256;
 pub(crate) struct EnsureDefaultNetwork;
 
 impl Change for EnsureDefaultNetwork {
-    type Made = Uuid;
+    type Output = Uuid;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Uuid, EditError> {
-        if let Some(id) =
-            transaction.records.named(&keys::name(Kind::Network, transaction.project, DEFAULT)).await?.first()
-        {
+        let name_key = keys::name(Kind::Network, transaction.project, DEFAULT);
+        if let Some(id) = transaction.records.named(&name_key).await?.first() {
             return Ok(*id);
         }
-        let used = transaction.node_addresses().await?;
-        let is_far = |cidr: &&str| {
+        let node_addresses = transaction.node_addresses().await?;
+        let is_unused = |cidr: &&str| {
             cidr.parse().is_ok_and(|cidr: IpNet| {
-                !used.iter().any(|address| IpNet::new_assert(cidr.addr(), 16).contains(address))
+                !node_addresses.iter().any(|address| IpNet::new_assert(cidr.addr(), 16).contains(address))
             })
         };
-        let (name, cidr) =
-            (Some(DEFAULT.to_owned()), SUBNETS.into_iter().find(is_far).unwrap_or(SUBNETS[0]).to_owned());
+        let name = Some(DEFAULT.to_owned());
+        let cidr = SUBNETS.into_iter().find(is_unused).unwrap_or(SUBNETS[0]).to_owned();
         let spec = NetworkSpec { name: name.clone(), nat: Some(true), ..NetworkSpec::default() };
-        Ok(CreateNetwork { spec: &spec, subnets: &[SubnetSpec { name, cidr, ..SubnetSpec::default() }] }
-            .decide(transaction)
-            .await?
-            .0)
+        let subnets = [SubnetSpec { name, cidr, ..SubnetSpec::default() }];
+        let change = CreateNetwork { spec: &spec, subnets: &subnets };
+        let (id, ..) = change.decide(transaction).await?;
+        Ok(id)
     }
 }
 
 impl Editor {
-    /// Lets the nodes reach SSH in a security group.
+    /// Adds a rule that allows SSH from the nodes, unless the group has it.
     pub(crate) async fn allow_ssh(
         &self,
         project: &str,
         author: &super::Author,
         group: Uuid,
     ) -> Result<(), EditError> {
-        let (remote_ip_prefix, description) = (HOSTS.to_owned(), "photon vm ssh".to_owned());
+        let remote_ip_prefix = HOSTS.to_owned();
+        let description = "photon vm ssh".to_owned();
         let rules = [RuleSpec {
             protocol: Some(6),
             port_range_min: Some(22),
@@ -75,16 +76,14 @@ impl Editor {
             ..RuleSpec::default()
         }];
         match self.edit(project, author, &AddRules { group, rules: &rules }).await {
-            Ok(_) | Err(EditError::SameRule { .. }) => Ok(()),
+            Ok(_) | Err(EditError::RuleExists { .. }) => Ok(()),
             Err(error) => Err(error),
         }
     }
 
     pub(crate) async fn defaults(&self) -> Result<DefaultsRecord, StoreError> {
-        Ok(photon_records::read(self.store(), keys::DEFAULTS)
-            .await?
-            .map(|(_, record)| record)
-            .unwrap_or_default())
+        let stored = photon_records::read(self.store(), keys::DEFAULTS).await?;
+        Ok(stored.map(|(_, record)| record).unwrap_or_default())
     }
 }
 
@@ -93,7 +92,7 @@ impl Editor {
 pub(crate) struct AttachHosts(pub(crate) Uuid);
 
 impl Change for AttachHosts {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record) = transaction.object(Kind::Network, self.0).await?;
@@ -102,7 +101,7 @@ impl Change for AttachHosts {
     }
 }
 
-/// Creates the port of a load balancer's address.
+/// Creates the port that holds a load balancer's VIP.
 #[derive(Debug)]
 pub(crate) struct CreateVip<'a> {
     pub(crate) id: Uuid,
@@ -112,56 +111,55 @@ pub(crate) struct CreateVip<'a> {
 }
 
 impl Change for CreateVip<'_> {
-    type Made = PortRecord;
+    type Output = PortRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<PortRecord, EditError> {
-        if transaction
-            .records
-            .look::<crate::metadata::records::OwnerRecord>(&keys::alias(self.alias))
-            .await?
-            .is_some()
-        {
+        let alias_key = keys::alias(self.alias);
+        let alias_owner =
+            transaction.records.peek::<crate::metadata::records::OwnerRecord>(&alias_key).await?;
+        if alias_owner.is_some() {
             return Err(EditError::Contended);
         }
         let network = transaction.network(self.subnet.record.network, |network| network.is_shared).await?;
-        let (subnets, new) =
-            (slice::from_ref(self.subnet), spec::new_port(network.id, prismnet_fabric::Mac::NETWORK, false));
-        let offer = Offer { subnets, mac: new.mac, before: &[], may_be_gateway: false };
-        let own =
-            transaction.grant(AddressRequest { subnet: None, address: self.address }, offer, &[]).await?;
-        let IpAddr::V4(address) = own.address else {
+        let subnets = slice::from_ref(self.subnet);
+        let initial = spec::new_port(network.id, prismnet_fabric::Mac::NETWORK, false);
+        let context = AllocationContext { subnets, mac: initial.mac, current: &[], may_be_gateway: false };
+        let fixed_ip = transaction
+            .allocate(AddressRequest { subnet: None, address: self.address }, context, &[])
+            .await?;
+        let IpAddr::V4(address) = fixed_ip.address else {
             return Err(Invalid::new("subnet", self.subnet.record.cidr, "an IPv4 subnet").into());
         };
         let record = PortRecord {
             mac: hosts::mac(address),
-            addresses: vec![own],
+            addresses: vec![fixed_ip],
             alias: Some(self.alias),
             device_owner: owners::BALANCER.to_owned(),
             device_id: format!("lb-{}", self.id),
             stamp: transaction.stamp(),
-            ..new
+            ..initial
         };
-        transaction.keep(Kind::Network, &network);
-        transaction.keep_subnets(subnets, &record.addresses);
+        transaction.guard(Kind::Network, &network);
+        transaction.guard_subnets(subnets, &record.addresses);
         transaction.add_port(self.id, &record).await?;
         if network.project != transaction.project {
-            transaction.records.put_along(keys::guest(network.id, self.id), &UseRecord {})?;
+            transaction.records.put_unchecked(keys::guest_port(network.id, self.id), &UseRecord {})?;
         }
         Ok(record)
     }
 }
 
-/// Notes that a guest has announced a shared address.
+/// Records that a guest has announced a shared address.
 #[derive(Debug)]
 pub(crate) struct ClaimAddress {
     pub(crate) port: Uuid,
     pub(crate) address: IpAddr,
-    /// Higher than that of the claim before.
+    /// A sequence number, higher than that of the previous claim.
     pub(crate) number: u64,
 }
 
 impl Change for ClaimAddress {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut record): (_, PortRecord) = transaction.object(Kind::Port, self.port).await?;
@@ -170,24 +168,15 @@ impl Change for ClaimAddress {
             let oldest = record.claims.values().min().copied();
             record.claims.retain(|_, number| Some(*number) != oldest);
         }
-        Ok(transaction.records.replace(
-            keys::object(Kind::Port, transaction.project, self.port),
-            version,
-            &record,
-        )?)
+        let key = keys::object(Kind::Port, transaction.project, self.port);
+        Ok(transaction.records.replace(key, version, &record)?)
     }
 }
 
 impl Transaction<'_, '_> {
     pub(super) async fn hosts(&self) -> Result<Vec<HostRecord>, StoreError> {
-        self.records
-            .store()
-            .scan(&keys::host(""), 0, None)
-            .await?
-            .records
-            .iter()
-            .map(|found| found.decode())
-            .collect()
+        let page = self.records.store().scan(&keys::host(""), 0, None).await?;
+        page.records.iter().map(|record| record.decode()).collect()
     }
 
     async fn node_addresses(&self) -> Result<BTreeSet<IpAddr>, StoreError> {
@@ -197,24 +186,23 @@ impl Transaction<'_, '_> {
             .collect())
     }
 
-    /// The addresses that nodes have in a subnet's network, which nobody gets.
-    pub(super) async fn reserved_in(
+    /// Returns the addresses that must not be allocated in a subnet: the nodes' own, if the network is
+    /// physical.
+    pub(super) async fn reserved_addresses(
         &self,
         subnet: &Stored<SubnetRecord>,
     ) -> Result<BTreeSet<IpAddr>, StoreError> {
-        let network = self
-            .records
-            .look::<NetworkRecord>(&keys::object(Kind::Network, &subnet.project, subnet.record.network))
-            .await?;
+        let key = keys::object(Kind::Network, &subnet.project, subnet.record.network);
+        let network = self.records.peek::<NetworkRecord>(&key).await?;
         match network.is_some_and(|(_, network)| network.physical.is_some()) && !self.may_share_node_address {
             true => self.node_addresses().await,
             false => Ok(BTreeSet::new()),
         }
     }
 
-    /// Refuses NAT, which opens the nodes' own network, unless an operator has allowed it.
+    /// Rejects NAT unless an operator has allowed it, because it exposes the nodes' LAN.
     pub(super) async fn ensure_nat_allowed(&self) -> Result<(), EditError> {
-        let defaults = self.records.look::<DefaultsRecord>(keys::DEFAULTS).await?;
+        let defaults = self.records.peek::<DefaultsRecord>(keys::DEFAULTS).await?;
         match self.author.is_operator || defaults.is_some_and(|(_, defaults)| defaults.default_networks) {
             true => Ok(()),
             false => Err(Invalid::new(
@@ -226,13 +214,14 @@ impl Transaction<'_, '_> {
         }
     }
 
-    /// Refuses that a project picks an address of a real LAN, where it may be anybody's.
-    pub(super) fn ensure_may_choose(
+    /// Only operators may request a specific address in a physical network, because another device on the LAN
+    /// may be using it.
+    pub(super) fn ensure_may_choose_address(
         &self,
         network: &NetworkRecord,
-        wanted: Option<IpAddr>,
+        requested: Option<IpAddr>,
     ) -> Result<(), Invalid> {
-        match wanted.filter(|_| network.physical.is_some() && !self.author.is_operator) {
+        match requested.filter(|_| network.physical.is_some() && !self.author.is_operator) {
             Some(address) => Err(Invalid::new(
                 "address",
                 address,

@@ -1,4 +1,4 @@
-//! Changes of networks.
+//! Creates, updates and deletes networks.
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +17,7 @@ use crate::{
     spec::{self, Invalid},
 };
 
-/// What VXLAN has, but for the first ones, which people like to use for their own.
+/// The VNIs to allocate from. Low values are excluded, because operators often use them for their own VXLANs.
 const VNIS: RangeInclusive<Vni> = 4_096..=16_777_215;
 
 /// Creates a network with its subnets.
@@ -28,9 +28,9 @@ pub(crate) struct CreateNetwork<'a> {
 }
 
 impl Change for CreateNetwork<'_> {
-    type Made = (Uuid, NetworkRecord, Vec<(Uuid, SubnetRecord)>);
+    type Output = (Uuid, NetworkRecord, Vec<(Uuid, SubnetRecord)>);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let record = spec::network(self.spec, None, transaction.author.is_operator)?;
         if record.has_nat {
             transaction.ensure_nat_allowed().await?;
@@ -45,29 +45,30 @@ impl Change for CreateNetwork<'_> {
         let record =
             NetworkRecord { mtu, vni: rand::random_range(VNIS), stamp: transaction.stamp(), ..record };
         let id = Uuid::now_v7();
-        transaction.held.gain(Kind::Network, 1)?;
+        transaction.usage.allocate(Kind::Network, 1)?;
         CloseNewCloud.decide(transaction).await?;
         transaction.rename(Kind::Network, id, "", &record.name).await?;
         let owner = OwnerRecord { project: transaction.project.to_owned(), id };
-        // If another network has the number, the commit fails, and the next attempt takes another one.
+        // If another network has this VNI, the commit fails and the retry picks another.
         transaction.records.create(keys::vni(record.vni), &owner)?;
         if let Some(physical) = &record.physical {
-            transaction.take_segment(physical, &owner).await?;
+            transaction.claim_segment(physical, &owner).await?;
         }
         transaction.add(Kind::Network, id, &record)?;
-        transaction.open(id, None, Some(&record))?;
-        let (mut subnets, mut cidrs) = (Vec::new(), Vec::new());
-        for (index, spec) in spec::at_most("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
-            let made = transaction.add_subnet((id, record.mtu), spec, &cidrs).await;
-            let made = made.map_err(|error| error.within("subnets", index))?;
-            cidrs.push(made.1.cidr);
-            subnets.push(made);
+        transaction.update_public_index(id, None, Some(&record))?;
+        let mut subnets = Vec::new();
+        let mut cidrs = Vec::new();
+        for (index, spec) in spec::ensure_max_len("subnets", self.subnets, SUBNETS_MAX)?.iter().enumerate() {
+            let created = transaction.add_subnet((id, record.mtu), spec, &cidrs).await;
+            let created = created.map_err(|error| error.within("subnets", index))?;
+            cidrs.push(created.1.cidr);
+            subnets.push(created);
         }
         Ok((id, record, subnets))
     }
 }
 
-/// Changes a network.
+/// Updates a network.
 #[derive(Debug)]
 pub(crate) struct UpdateNetwork<'a> {
     pub(crate) id: Uuid,
@@ -76,11 +77,11 @@ pub(crate) struct UpdateNetwork<'a> {
 }
 
 impl Change for UpdateNetwork<'_> {
-    type Made = NetworkRecord;
+    type Output = NetworkRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, NetworkRecord) =
-            transaction.expected(Kind::Network, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Network, self.id, self.expected).await?;
         let record = spec::network(self.spec, Some(before.clone()), transaction.author.is_operator)?;
         let record = NetworkRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if record.has_nat && !before.has_nat {
@@ -93,11 +94,12 @@ impl Change for UpdateNetwork<'_> {
                 version,
                 record: before.clone(),
             };
-            // Subnets come and go with the project's record.
-            transaction.depend_on_held();
+            // Creating or deleting a subnet rewrites the project's record, so this guards the subnet list.
+            transaction.guard_usage();
             let mut subnets = transaction.subnets_of(&network).await?.into_iter();
-            if let Some(subnet) = subnets.find(|subnet| !spec::carries(record.mtu, subnet.record.cidr)) {
-                let (mtu, cidr) = (spec::MTU_OF_IPV6, subnet.record.cidr);
+            if let Some(subnet) = subnets.find(|subnet| !spec::mtu_supports(record.mtu, subnet.record.cidr)) {
+                let mtu = spec::IPV6_MTU_MIN;
+                let cidr = subnet.record.cidr;
                 let accepted = format!("{mtu} and more, as the network has the subnet {cidr}");
                 return Err(Invalid::new("mtu", record.mtu, accepted).into());
             }
@@ -110,20 +112,17 @@ impl Change for UpdateNetwork<'_> {
             transaction.ensure_users_admitted(self.id, &record).await?;
         }
         if before.is_shared && !record.is_shared {
-            transaction.ensure_no_guests(self.id).await?;
+            transaction.ensure_no_foreign_ports(self.id).await?;
         }
         transaction.rename(Kind::Network, self.id, &before.name, &record.name).await?;
-        transaction.open(self.id, Some(&before), Some(&record))?;
-        transaction.records.replace(
-            keys::object(Kind::Network, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        transaction.update_public_index(self.id, Some(&before), Some(&record))?;
+        let key = keys::object(Kind::Network, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
 
-/// Deletes a network with its subnets. It may have no ports.
+/// Deletes a network with its subnets. Fails if it has ports.
 #[derive(Debug)]
 pub(crate) struct DeleteNetwork {
     pub(crate) id: Uuid,
@@ -131,28 +130,28 @@ pub(crate) struct DeleteNetwork {
 }
 
 impl Change for DeleteNetwork {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, NetworkRecord) =
-            transaction.expected(Kind::Network, self.id, self.expected).await?;
-        let subnets = transaction.users(Kind::Network, self.id, Kind::Subnet).await?;
-        for by in [Kind::Port, Kind::Router, Kind::FloatingIp] {
-            transaction.records.keep_empty(keys::uses_by(self.id, by));
+            transaction.object_at_version(Kind::Network, self.id, self.expected).await?;
+        let subnets = transaction.dependents(Kind::Network, self.id, Kind::Subnet).await?;
+        for kind in [Kind::Port, Kind::Router, Kind::FloatingIp] {
+            transaction.records.require_empty_prefix(keys::uses_by_kind(self.id, kind));
         }
         for id in subnets {
-            // What is not there any more, somebody else has just deleted. So the commit is refused, and decided again.
-            let found =
+            // A missing subnet was deleted concurrently, so this commit will conflict and be retried.
+            let stored =
                 transaction.records.read(&keys::object(Kind::Subnet, transaction.project, id)).await?;
-            let Some(subnet) = found else { continue };
+            let Some(subnet) = stored else { continue };
             transaction.remove_subnet(id, subnet).await?;
         }
-        transaction.held.lose(Kind::Network, 1);
+        transaction.usage.release(Kind::Network, 1);
         transaction.rename(Kind::Network, self.id, &record.name, "").await?;
-        transaction.open(self.id, Some(&record), None)?;
-        transaction.records.delete_along(keys::vni(record.vni));
+        transaction.update_public_index(self.id, Some(&record), None)?;
+        transaction.records.delete_unchecked(keys::vni(record.vni));
         if let Some(PhysicalRecord { name, vlan }) = &record.physical {
-            transaction.records.delete_along(keys::segment(name, *vlan));
+            transaction.records.delete_unchecked(keys::segment(name, *vlan));
         }
         transaction.remove(Kind::Network, self.id, version);
         Ok(())
@@ -160,31 +159,32 @@ impl Change for DeleteNetwork {
 }
 
 impl Transaction<'_, '_> {
-    /// Notes by which name other projects find a network after the change, if they do. It changes with the network's own record.
-    fn open(
+    /// Updates the name index through which other projects find shared and external networks. The network's
+    /// own record guards these writes.
+    fn update_public_index(
         &mut self,
         id: Uuid,
         before: Option<&NetworkRecord>,
         after: Option<&NetworkRecord>,
     ) -> Result<(), EditError> {
-        let key = |network: &NetworkRecord| keys::open(&network.name, id);
-        let had = before.filter(|network| network.is_open()).map(key);
-        let has = after.filter(|network| network.is_open()).map(key);
-        if had == has {
+        let key = |network: &NetworkRecord| keys::open_network(&network.name, id);
+        let old_key = before.filter(|network| network.is_open()).map(key);
+        let new_key = after.filter(|network| network.is_open()).map(key);
+        if old_key == new_key {
             return Ok(());
         }
-        if let Some(key) = had {
-            self.records.delete_along(key);
+        if let Some(key) = old_key {
+            self.records.delete_unchecked(key);
         }
-        if let Some(key) = has {
+        if let Some(key) = new_key {
             let owner = OwnerRecord { project: self.project.to_owned(), id };
-            self.records.put_along(key, &owner)?;
+            self.records.put_unchecked(key, &owner)?;
         }
         Ok(())
     }
 
-    /// Takes a part of a physical network, which is one network at most here: machines could not tell two apart.
-    async fn take_segment(
+    /// Claims a physical segment. Only one network may use it, because nodes could not tell two apart.
+    async fn claim_segment(
         &mut self,
         physical: &PhysicalRecord,
         owner: &OwnerRecord,
@@ -192,22 +192,22 @@ impl Transaction<'_, '_> {
         let PhysicalRecord { name, vlan } = physical;
         let key = keys::segment(name, *vlan);
         if let Some((_, other)) = read::<OwnerRecord>(self.records.store(), &key).await? {
-            let found = vlan.map_or_else(|| format!("{name:?}"), |vlan| format!("{name:?}, VLAN {vlan}"));
+            let segment = vlan.map_or_else(|| format!("{name:?}"), |vlan| format!("{name:?}, VLAN {vlan}"));
             let accepted = format!("an unused segment; {} uses this one", other.id);
-            return Err(Invalid::new("physical_network", found, accepted).into());
+            return Err(Invalid::new("physical_network", segment, accepted).into());
         }
         Ok(self.records.create(key, owner)?)
     }
 
-    /// Makes sure that no other project has a port in a network. One that comes at this very moment compares the network's record, which is
-    /// another one then.
-    async fn ensure_no_guests(&mut self, network: Uuid) -> Result<(), EditError> {
-        let prefix = keys::guests(network);
-        let found = self.records.store().scan(&prefix, 1, None).await?;
-        if !found.records.is_empty() {
+    /// Fails if another project has a port in the network. A concurrent port creation guards the network's
+    /// record, and so conflicts with this update.
+    async fn ensure_no_foreign_ports(&mut self, network: Uuid) -> Result<(), EditError> {
+        let prefix = keys::guest_ports(network);
+        let page = self.records.store().scan(&prefix, 1, None).await?;
+        if !page.records.is_empty() {
             return Err(EditError::in_use(Kind::Network, "another project's port", ""));
         }
-        self.records.keep_empty(prefix);
+        self.records.require_empty_prefix(prefix);
         Ok(())
     }
 }

@@ -7,199 +7,224 @@ use prismnet_proto::v1::RouterSpec;
 use uuid::Uuid;
 
 use super::{
-    EditError, Stored, addresses::Offer, read::open_networks, subnets::ensure_apart, transaction::Transaction,
+    EditError, Stored, addresses::AllocationContext, read::public_networks, subnets::ensure_no_overlap,
+    transaction::Transaction,
 };
 use crate::{
     ipam,
     metadata::{
         keys::Kind,
         owners,
-        records::{AddressOfPort, NetworkRecord, OutsideRecord, PortRecord, RouterRecord, SubnetRecord},
+        records::{
+            ExternalGatewayRecord, FixedAddress, NetworkRecord, PortRecord, RouterRecord, SubnetRecord,
+        },
     },
-    spec::{self, AddressRequest, Invalid, called, quoted},
+    spec::{self, AddressRequest, Invalid, name_or_id, quoted},
 };
 
 impl Transaction<'_, '_> {
-    /// An external network that is given by id or name. An empty name stands for the only one that there is.
-    pub(super) async fn external(&mut self, named: &str) -> Result<Stored<NetworkRecord>, EditError> {
-        let id = match named {
-            "" => self.only_external().await?,
-            named => self.id(Kind::Network, named).await?,
+    /// Resolves an external network by ID or name. An empty name selects the only one available to the
+    /// project.
+    pub(super) async fn external_network(
+        &mut self,
+        name_or_id: &str,
+    ) -> Result<Stored<NetworkRecord>, EditError> {
+        let id = match name_or_id {
+            "" => self.sole_external_network().await?,
+            name_or_id => self.resolve_id(Kind::Network, name_or_id).await?,
         };
         let network = self.network(id, |network| network.is_external).await?;
         match network.record.is_external {
             true => Ok(network),
             false => {
-                Err(Invalid::new("external_network", quoted(named), "a network that is external").into())
+                Err(Invalid::new("external_network", quoted(name_or_id), "a network that is external").into())
             }
         }
     }
 
-    async fn only_external(&self) -> Result<Uuid, EditError> {
-        let mut networks = open_networks(self.records.store()).await?;
+    async fn sole_external_network(&self) -> Result<Uuid, EditError> {
+        let mut networks = public_networks(self.records.store()).await?;
         networks.retain(|network| network.record.is_external);
         networks.retain(|network| network.project == self.project || network.record.admits(self.project));
         let accepted = match &networks[..] {
             [only] => return Ok(only.id),
             [] => "an external network; there is none yet, and operators create them".to_owned(),
-            several => {
-                let names = several.iter().map(|network| called(&network.record.name, network.id));
+            candidates => {
+                let names = candidates.iter().map(|network| name_or_id(&network.record.name, network.id));
                 format!("one of {}", names.collect::<Vec<_>>().join(", "))
             }
         };
         Err(Invalid::new("external_network", "nothing", accepted).into())
     }
 
-    /// Makes a port in an external network for a router or a floating IP, with the address that is wanted, or one that is free.
-    pub(super) async fn enter(
+    /// Creates a port in an external network for a router or floating IP, with the requested address or a
+    /// free one.
+    pub(super) async fn add_external_port(
         &mut self,
         network: &Stored<NetworkRecord>,
         (owner, device): (&str, Uuid),
-        wanted: Option<IpAddr>,
+        requested: Option<IpAddr>,
     ) -> Result<(Uuid, IpAddr), EditError> {
         let subnets = self.subnets_of(network).await?;
-        self.ensure_may_choose(&network.record, wanted)?;
-        let mut port = spec::new_port(network.id, ipam::mac(rand::random()), false);
-        let offer = Offer { subnets: &subnets, mac: port.mac, before: &[], may_be_gateway: false };
-        let own = self.grant(AddressRequest { subnet: None, address: wanted }, offer, &[]).await?;
-        port.addresses = vec![own];
+        self.ensure_may_choose_address(&network.record, requested)?;
+        let mut port = spec::new_port(network.id, ipam::port_mac(rand::random()), false);
+        let context =
+            AllocationContext { subnets: &subnets, mac: port.mac, current: &[], may_be_gateway: false };
+        let fixed_ip =
+            self.allocate(AddressRequest { subnet: None, address: requested }, context, &[]).await?;
+        port.addresses = vec![fixed_ip];
         port.device_owner = owner.to_owned();
         port.device_id = device.to_string();
         port.stamp = self.stamp();
-        self.keep(Kind::Network, network);
-        self.keep_subnets(&subnets, &port.addresses);
+        self.guard(Kind::Network, network);
+        self.guard_subnets(&subnets, &port.addresses);
         let id = Uuid::now_v7();
         self.add_port(id, &port).await?;
-        Ok((id, own.address))
+        Ok((id, fixed_ip.address))
     }
 
-    /// Takes away such a port.
-    pub(super) async fn leave(&mut self, port: Uuid) -> Result<(), EditError> {
+    /// Deletes a port that belongs to a router or floating IP.
+    pub(super) async fn remove_managed_port(&mut self, port: Uuid) -> Result<(), EditError> {
         let (version, record): (_, PortRecord) = self.object(Kind::Port, port).await?;
         self.remove_port(port, (version, &record)).await
     }
 
-    /// Notes where a router leads outside after the change.
-    pub(super) async fn lead_outside(
+    /// Sets, changes or clears a router's external gateway according to `spec`.
+    pub(super) async fn set_external_gateway(
         &mut self,
         router: Uuid,
         spec: &RouterSpec,
         record: &mut RouterRecord,
     ) -> Result<(), EditError> {
-        let wanted =
-            spec::given_address("external_address", spec.external_address.as_deref().unwrap_or_default())?;
+        let requested = spec::parse_optional_address(
+            "external_address",
+            spec.external_address.as_deref().unwrap_or_default(),
+        )?;
         let before = record.outside.take();
         let network = match (spec.external_network.as_deref(), &before) {
-            (None, Some(before)) => Some(self.external(&before.network.to_string()).await?),
+            (None, Some(before)) => Some(self.external_network(&before.network.to_string()).await?),
             (None | Some(""), _) => None,
-            (Some(named), _) => Some(self.external(named).await?),
+            (Some(name_or_id), _) => Some(self.external_network(name_or_id).await?),
         };
         let Some(network) = network else {
             let accepted = "nothing without external_network";
-            if let Some(address) = wanted {
+            if let Some(address) = requested {
                 return Err(Invalid::new("external_address", address, accepted).into());
             }
             if spec.snat == Some(false) {
                 return Err(Invalid::new("snat", false, accepted).into());
             }
             return match before {
-                Some(before) => self.close_outside(router, &before).await,
+                Some(before) => self.remove_external_gateway(router, &before).await,
                 None => Ok(()),
             };
         };
-        let translates = spec.snat.unwrap_or_else(|| before.as_ref().is_none_or(|before| before.translates));
+        let snat = spec.snat.unwrap_or_else(|| before.as_ref().is_none_or(|before| before.translates));
         self.may_share_node_address =
-            wanted.is_some() && self.author.is_operator && self.hosts().await?.len() == 1;
-        let stays = before.as_ref().filter(|before| before.network == network.id);
-        let (port, address) = match (stays, &before) {
-            (Some(stays), _) => {
-                (stays.port, self.move_outside(stays, &network, wanted).await.map_err(of_router)?)
+            requested.is_some() && self.author.is_operator && self.hosts().await?.len() == 1;
+        let retained = before.as_ref().filter(|before| before.network == network.id);
+        let (port, address) = match (retained, &before) {
+            (Some(retained), _) => {
+                let address = self
+                    .change_external_address(retained, &network, requested)
+                    .await
+                    .map_err(external_address_error)?;
+                (retained.port, address)
             }
             (None, before) => {
                 if let Some(before) = before {
-                    self.close_outside(router, before).await?;
+                    self.remove_external_gateway(router, before).await?;
                 }
-                self.ensure_apart_from(&network, record).await?;
-                self.enter(&network, (owners::GATEWAY, router), wanted).await.map_err(of_router)?
+                self.ensure_no_external_overlap(&network, record).await?;
+                self.add_external_port(&network, (owners::GATEWAY, router), requested)
+                    .await
+                    .map_err(external_address_error)?
             }
         };
         self.may_share_node_address = false;
-        // Only who names the external network or NAT has looked at what is routed.
+        // An operator approves routing of the connected subnets only by setting the external network or SNAT
+        // explicitly.
         let routed = match self.author.is_operator && (spec.snat.is_some() || spec.external_network.is_some())
         {
             true => record.interfaces.keys().copied().collect(),
-            false => stays
-                .filter(|stays| stays.translates == translates)
-                .map(|stays| stays.routed.clone())
+            false => retained
+                .filter(|retained| retained.translates == snat)
+                .map(|retained| retained.routed.clone())
                 .unwrap_or_default(),
         };
-        record.outside = Some(OutsideRecord { network: network.id, port, address, translates, routed });
+        record.outside =
+            Some(ExternalGatewayRecord { network: network.id, port, address, translates: snat, routed });
         Ok(())
     }
 
-    /// Gives a router another address in the same external network, if another one is wanted.
-    async fn move_outside(
+    /// Changes a router's address within the same external network, if a different one is requested.
+    async fn change_external_address(
         &mut self,
-        now: &OutsideRecord,
+        current: &ExternalGatewayRecord,
         network: &Stored<NetworkRecord>,
-        wanted: Option<IpAddr>,
+        requested: Option<IpAddr>,
     ) -> Result<IpAddr, EditError> {
-        if wanted.is_none_or(|wanted| wanted == now.address) {
-            return Ok(now.address);
+        if requested.is_none_or(|requested| requested == current.address) {
+            return Ok(current.address);
         }
-        self.ensure_may_choose(&network.record, wanted)?;
-        let (version, before): (_, PortRecord) = self.object(Kind::Port, now.port).await?;
+        self.ensure_may_choose_address(&network.record, requested)?;
+        let (version, before): (_, PortRecord) = self.object(Kind::Port, current.port).await?;
         let subnets = self.subnets_of(network).await?;
-        let offer =
-            Offer { subnets: &subnets, mac: before.mac, before: &before.addresses, may_be_gateway: false };
-        let own: AddressOfPort =
-            self.grant(AddressRequest { subnet: None, address: wanted }, offer, &[]).await?;
-        let after = PortRecord { addresses: vec![own], stamp: self.restamp(&before.stamp), ..before.clone() };
-        self.keep_subnets(&subnets, &after.addresses);
-        self.change_port(now.port, (version, &before), &after).await?;
-        Ok(own.address)
+        let context = AllocationContext {
+            subnets: &subnets,
+            mac: before.mac,
+            current: &before.addresses,
+            may_be_gateway: false,
+        };
+        let fixed_ip: FixedAddress =
+            self.allocate(AddressRequest { subnet: None, address: requested }, context, &[]).await?;
+        let after =
+            PortRecord { addresses: vec![fixed_ip], stamp: self.restamp(&before.stamp), ..before.clone() };
+        self.guard_subnets(&subnets, &after.addresses);
+        self.change_port(current.port, (version, &before), &after).await?;
+        Ok(fixed_ip.address)
     }
 
-    /// Takes a router out of its external network, which no floating IP may need.
-    pub(super) async fn close_outside(
+    /// Removes a router's external gateway. Fails if a floating IP uses the router.
+    pub(super) async fn remove_external_gateway(
         &mut self,
         router: Uuid,
-        outside: &OutsideRecord,
+        gateway: &ExternalGatewayRecord,
     ) -> Result<(), EditError> {
         self.ensure_unused_by(Kind::Router, router, Kind::FloatingIp).await?;
-        self.leave(outside.port).await
+        self.remove_managed_port(gateway.port).await
     }
 
-    /// Makes sure that an external network has no addresses in common with what a router connects.
-    async fn ensure_apart_from(
+    /// Fails if an external network overlaps a subnet that the router connects.
+    async fn ensure_no_external_overlap(
         &mut self,
         network: &Stored<NetworkRecord>,
         record: &RouterRecord,
     ) -> Result<(), EditError> {
-        let connected = self.connected(record).await?;
+        let connected = self.connected_cidrs(record).await?;
         let subnets = self.subnets_of(network).await?;
-        subnets.iter().try_for_each(|subnet| ensure_apart(subnet.record.cidr, &connected))
+        subnets.iter().try_for_each(|subnet| ensure_no_overlap(subnet.record.cidr, &connected))
     }
 
-    /// The addresses of all subnets that a router connects, inside and outside.
-    pub(super) async fn connected(&mut self, record: &RouterRecord) -> Result<Vec<IpNet>, EditError> {
+    /// Returns the CIDRs of all of a router's subnets, internal and external.
+    pub(super) async fn connected_cidrs(&mut self, record: &RouterRecord) -> Result<Vec<IpNet>, EditError> {
         let mut cidrs = Vec::new();
         for subnet in record.interfaces.keys() {
             let (_, SubnetRecord { cidr, .. }) = self.object(Kind::Subnet, *subnet).await?;
             cidrs.push(cidr);
         }
-        if let Some(outside) = &record.outside {
-            let network = self.network(outside.network, |network| network.is_external).await?;
+        if let Some(gateway) = &record.outside {
+            let network = self.network(gateway.network, |network| network.is_external).await?;
             cidrs.extend(self.subnets_of(&network).await?.iter().map(|subnet| subnet.record.cidr));
         }
         Ok(cidrs)
     }
 }
 
-/// What is an address of a port to everybody else is the router's external one.
-fn of_router(error: EditError) -> EditError {
+/// Attributes a port's address error to the router's `external_address` field.
+fn external_address_error(error: EditError) -> EditError {
     match error {
-        EditError::Invalid(invalid) => invalid.called("external_address").into(),
+        EditError::Invalid(invalid) => invalid.with_field("external_address").into(),
         other => other,
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of ports.
+//! Creates, updates, binds and deletes ports.
 
 use std::collections::BTreeSet;
 
@@ -8,15 +8,15 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError, Stored,
-    addresses::Offer,
-    port_claims::ensure_free_hand,
-    transaction::{Transaction, USUAL_GROUP},
+    addresses::AllocationContext,
+    port_claims::ensure_unmanaged,
+    transaction::{DEFAULT_GROUP, Transaction},
 };
 use crate::{
     ipam,
     metadata::{
         keys::{self, Kind},
-        records::{AddressOfPort, BindingRecord, NetworkRecord, PortRecord, UseRecord},
+        records::{BindingRecord, FixedAddress, NetworkRecord, PortRecord, UseRecord},
     },
     spec::{self, Invalid},
 };
@@ -26,50 +26,50 @@ use crate::{
 pub(crate) struct CreatePort<'a> {
     pub(crate) network: Uuid,
     pub(crate) spec: &'a PortSpec,
-    /// Plugs it in at once.
+    /// A binding to set in the same commit.
     pub(crate) binding: Option<BindingRecord>,
 }
 
 impl Change for CreatePort<'_> {
-    type Made = (Uuid, PortRecord);
+    type Output = (Uuid, PortRecord);
 
-    fn wants(&self, project: &str) -> Vec<String> {
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
         let network = keys::object(Kind::Network, project, self.network);
-        let names = named(self.spec).map(|named| keys::name(Kind::Group, project, named));
-        names.chain([network, keys::uses_by(self.network, Kind::Subnet)]).collect()
+        let names = group_names(self.spec).map(|name| keys::name(Kind::Group, project, name));
+        names.chain([network, keys::uses_by_kind(self.network, Kind::Subnet)]).collect()
     }
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let network = transaction.network(self.network, |network| network.is_shared).await?;
-        transaction.keep(Kind::Network, &network);
-        transaction.look_ahead(&network, self.spec).await?;
-        let new = spec::new_port(network.id, ipam::mac(rand::random()), network.record.guards_ports);
-        let mut record = spec::port(self.spec, new.clone())?;
-        transaction.ensure_honest(&new, &record).await?;
+        transaction.guard(Kind::Network, &network);
+        transaction.prefetch_for_port(&network, self.spec).await?;
+        let initial = spec::new_port(network.id, ipam::port_mac(rand::random()), network.record.guards_ports);
+        let mut record = spec::port(self.spec, initial.clone())?;
+        transaction.ensure_no_spoofing(&initial, &record).await?;
         if self.spec.mac_address.is_some() {
             transaction.ensure_mac_free(&record).await?;
         }
-        record.groups = transaction.groups_of(self.spec, &record, None).await?;
+        record.groups = transaction.resolve_groups(self.spec, &record, None).await?;
         let subnets = transaction.subnets_of(&network).await?;
-        let may_be_gateway = transaction.owns(&network);
-        let offer = Offer { subnets: &subnets, mac: record.mac, before: &[], may_be_gateway };
+        let may_be_gateway = transaction.controls_routing(&network);
+        let context = AllocationContext { subnets: &subnets, mac: record.mac, current: &[], may_be_gateway };
         record.addresses = match &self.spec.fixed_ips {
-            Some(wanted) => transaction.wished(wanted, offer).await?,
-            None => transaction.usual_addresses(offer).await?,
+            Some(requested) => transaction.allocate_requested(requested, context).await?,
+            None => transaction.allocate_defaults(context).await?,
         };
-        transaction.keep_subnets(&subnets, &record.addresses);
+        transaction.guard_subnets(&subnets, &record.addresses);
         record.binding.clone_from(&self.binding);
         record.stamp = transaction.stamp();
         let id = Uuid::now_v7();
         transaction.add_port(id, &record).await?;
         if network.project != transaction.project {
-            transaction.records.put_along(keys::guest(network.id, id), &UseRecord {})?;
+            transaction.records.put_unchecked(keys::guest_port(network.id, id), &UseRecord {})?;
         }
         Ok((id, record))
     }
 }
 
-/// Changes a port.
+/// Updates a port.
 #[derive(Debug)]
 pub(crate) struct UpdatePort<'a> {
     pub(crate) id: Uuid,
@@ -78,25 +78,25 @@ pub(crate) struct UpdatePort<'a> {
 }
 
 impl Change for UpdatePort<'_> {
-    type Made = PortRecord;
+    type Output = PortRecord;
 
-    fn wants(&self, project: &str) -> Vec<String> {
-        let names = named(self.spec).map(|named| keys::name(Kind::Group, project, named));
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
+        let names = group_names(self.spec).map(|name| keys::name(Kind::Group, project, name));
         names.chain([keys::object(Kind::Port, project, self.id)]).collect()
     }
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, PortRecord) =
-            transaction.expected(Kind::Port, self.id, self.expected).await?;
-        ensure_free_hand(&before)?;
+            transaction.object_at_version(Kind::Port, self.id, self.expected).await?;
+        ensure_unmanaged(&before)?;
         let mut record = spec::port(self.spec, before.clone())?;
-        transaction.ensure_honest(&before, &record).await?;
-        record.groups = transaction.groups_of(self.spec, &record, Some(&before.groups)).await?;
-        let has_another_mac = record.mac != before.mac;
-        if before.alias.is_some() && (has_another_mac || self.spec.fixed_ips.is_some()) {
+        transaction.ensure_no_spoofing(&before, &record).await?;
+        record.groups = transaction.resolve_groups(self.spec, &record, Some(&before.groups)).await?;
+        let is_mac_changed = record.mac != before.mac;
+        if before.alias.is_some() && (is_mac_changed || self.spec.fixed_ips.is_some()) {
             return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
         }
-        if transaction.is_neutrons
+        if transaction.has_neutron_semantics
             && !record.is_guarded
             && !before.groups.is_empty()
             && self.spec.security_groups.is_none()
@@ -105,14 +105,15 @@ impl Change for UpdatePort<'_> {
                 "the port is in security groups; remove them before you turn off port security",
             ));
         }
-        if has_another_mac {
+        if is_mac_changed {
             transaction.ensure_mac_free(&record).await?;
         }
-        if has_another_mac || self.spec.fixed_ips.is_some() {
+        if is_mac_changed || self.spec.fixed_ips.is_some() {
             record.addresses = self.addresses(transaction, &record).await?;
-            let is_gone = |own: &&AddressOfPort| !record.addresses.contains(own);
-            let gone: Vec<_> = before.addresses.iter().filter(is_gone).map(|own| own.address).collect();
-            transaction.ensure_no_floats(self.id, &gone).await?;
+            let is_removed = |fixed_ip: &&FixedAddress| !record.addresses.contains(fixed_ip);
+            let removed: Vec<_> =
+                before.addresses.iter().filter(is_removed).map(|fixed_ip| fixed_ip.address).collect();
+            transaction.ensure_no_floating_ips(self.id, &removed).await?;
         }
         record.stamp = transaction.restamp(&before.stamp);
         transaction.change_port(self.id, (version, &before), &record).await?;
@@ -121,27 +122,32 @@ impl Change for UpdatePort<'_> {
 }
 
 impl UpdatePort<'_> {
-    /// The addresses after the change, of a record that still has those from before.
+    /// Computes the port's new addresses. `record` still holds the old ones.
     async fn addresses(
         &self,
         transaction: &mut Transaction<'_, '_>,
         record: &PortRecord,
-    ) -> Result<Vec<AddressOfPort>, EditError> {
-        // The port is in it, so it is open to the project.
+    ) -> Result<Vec<FixedAddress>, EditError> {
+        // The port is already in the network, so no access check is needed.
         let network = transaction.network(record.network, |_network| true).await?;
         let subnets = transaction.subnets_of(&network).await?;
-        let may_be_gateway = transaction.owns(&network);
-        let offer = Offer { subnets: &subnets, mac: record.mac, before: &record.addresses, may_be_gateway };
-        let addresses = match &self.spec.fixed_ips {
-            Some(wanted) => transaction.wished(wanted, offer).await?,
-            None => transaction.remade(offer).await?,
+        let may_be_gateway = transaction.controls_routing(&network);
+        let context = AllocationContext {
+            subnets: &subnets,
+            mac: record.mac,
+            current: &record.addresses,
+            may_be_gateway,
         };
-        transaction.keep_subnets(&subnets, &addresses);
+        let addresses = match &self.spec.fixed_ips {
+            Some(requested) => transaction.allocate_requested(requested, context).await?,
+            None => transaction.rederive_slaac_addresses(context).await?,
+        };
+        transaction.guard_subnets(&subnets, &addresses);
         Ok(addresses)
     }
 }
 
-/// Deletes a port. A floating IP that was for it is for nobody then.
+/// Deletes a port and disassociates its floating IPs.
 #[derive(Debug)]
 pub(crate) struct DeletePort {
     pub(crate) id: Uuid,
@@ -149,22 +155,22 @@ pub(crate) struct DeletePort {
 }
 
 impl Change for DeletePort {
-    type Made = ();
+    type Output = ();
 
-    fn wants(&self, project: &str) -> Vec<String> {
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
         vec![keys::object(Kind::Port, project, self.id)]
     }
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, PortRecord) =
-            transaction.expected(Kind::Port, self.id, self.expected).await?;
-        ensure_free_hand(&record)?;
-        transaction.release_floats(self.id).await?;
+            transaction.object_at_version(Kind::Port, self.id, self.expected).await?;
+        ensure_unmanaged(&record)?;
+        transaction.disassociate_floating_ips(self.id).await?;
         transaction.remove_port(self.id, (version, &record)).await
     }
 }
 
-/// Plugs a port in, or takes it out of where it is (`None`). One that is plugged in already is not moved.
+/// Sets a port's binding, or clears it with `None`. A bound port must be unbound before it can move.
 #[derive(Debug)]
 pub(crate) struct PlugPort {
     pub(crate) id: Uuid,
@@ -172,87 +178,86 @@ pub(crate) struct PlugPort {
 }
 
 impl Change for PlugPort {
-    type Made = PortRecord;
+    type Output = PortRecord;
 
-    fn wants(&self, project: &str) -> Vec<String> {
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
         vec![keys::object(Kind::Port, project, self.id)]
     }
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, PortRecord) = transaction.object(Kind::Port, self.id).await?;
-        ensure_free_hand(&before)?;
+        ensure_unmanaged(&before)?;
         if before.alias.is_some() {
             return Err(EditError::in_use(Kind::Port, "load balancer", self.id));
         }
         if before.binding == self.binding {
             return Ok(before);
         }
-        if let (Some(now), Some(_elsewhere)) = (&before.binding, &self.binding) {
-            return Err(EditError::in_use(Kind::Port, "machine", &now.machine));
+        if let (Some(current), Some(_requested)) = (&before.binding, &self.binding) {
+            return Err(EditError::in_use(Kind::Port, "machine", &current.machine));
         }
         let stamp = transaction.restamp(&before.stamp);
         let record = PortRecord { binding: self.binding.clone(), stamp, ..before };
-        transaction.records.replace(
-            keys::object(Kind::Port, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        let key = keys::object(Kind::Port, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
 
-/// The names of the security groups that a new port comes into, and of no more than it may have.
-fn named(spec: &PortSpec) -> impl Iterator<Item = &str> {
-    let wanted = spec.security_groups.as_ref().map(|groups| groups.texts.as_slice());
-    let usual = wanted.is_none().then_some(USUAL_GROUP);
-    let wanted = wanted.unwrap_or_default().iter().take(spec::GROUPS_MAX).map(String::as_str);
-    usual.into_iter().chain(wanted.filter(|named| named.parse::<Uuid>().is_err()))
+/// Returns the security group names to prefetch for a port, up to the limit per port.
+fn group_names(spec: &PortSpec) -> impl Iterator<Item = &str> {
+    let requested = spec.security_groups.as_ref().map(|groups| groups.texts.as_slice());
+    let default_group = requested.is_none().then_some(DEFAULT_GROUP);
+    let requested = requested.unwrap_or_default().iter().take(spec::GROUPS_MAX).map(String::as_str);
+    default_group.into_iter().chain(requested.filter(|name| name.parse::<Uuid>().is_err()))
 }
 
 impl Transaction<'_, '_> {
-    /// Reads at once what groups and addresses of a new port are decided by.
-    async fn look_ahead(
+    /// Fetches a new port's subnets and security groups in one batch.
+    async fn prefetch_for_port(
         &mut self,
         network: &Stored<NetworkRecord>,
         spec: &PortSpec,
     ) -> Result<(), EditError> {
-        let subnets = self.records.keys_under(&keys::uses_by(network.id, Kind::Subnet)).await?;
+        let subnets = self.records.keys_under(&keys::uses_by_kind(network.id, Kind::Subnet)).await?;
         let subnets = subnets.iter().filter_map(|key| keys::id_of(key));
-        let mut wanted: Vec<String> =
+        let mut prefetch: Vec<String> =
             subnets.map(|id| keys::object(Kind::Subnet, &network.project, id)).collect();
-        for named in named(spec) {
-            let groups = self.records.named(&keys::name(Kind::Group, self.project, named)).await?;
-            wanted.extend(groups.first().map(|id| keys::object(Kind::Group, self.project, *id)));
+        for name in group_names(spec) {
+            let groups = self.records.named(&keys::name(Kind::Group, self.project, name)).await?;
+            prefetch.extend(groups.first().map(|id| keys::object(Kind::Group, self.project, *id)));
         }
-        Ok(self.records.fetch(wanted).await?)
+        Ok(self.records.fetch(prefetch).await?)
     }
 
-    /// Whether the project says where the packets of a network go: those of others, and of the office's LAN, are not its business.
-    fn owns(&self, network: &Stored<NetworkRecord>) -> bool {
+    /// Returns whether the project controls the network's routing, which requires its own, non-physical
+    /// network.
+    fn controls_routing(&self, network: &Stored<NetworkRecord>) -> bool {
         network.project == self.project && network.record.physical.is_none()
     }
 
-    /// Refuses that a port may send as somebody else from now on, in a network of another project: rules know the ports of all projects there by their
-    /// addresses.
-    async fn ensure_honest(&mut self, before: &PortRecord, after: &PortRecord) -> Result<(), EditError> {
-        let other = after.pairs.iter().find(|pair| !before.pairs.contains(pair));
-        let is_let_loose = before.is_guarded && !after.is_guarded;
-        if self.author.is_operator || !(is_let_loose || other.is_some()) {
+    /// In another project's network, only operators may add address pairs or disable port security. Rules
+    /// there identify all projects' ports by address, so either would allow impersonation.
+    async fn ensure_no_spoofing(&mut self, before: &PortRecord, after: &PortRecord) -> Result<(), EditError> {
+        let new_pair = after.pairs.iter().find(|pair| !before.pairs.contains(pair));
+        let disables_security = before.is_guarded && !after.is_guarded;
+        if self.author.is_operator || !(disables_security || new_pair.is_some()) {
             return Ok(());
         }
         if self.network(after.network, |_network| true).await?.project == self.project {
             return Ok(());
         }
-        let rest = "the network belongs to another project, so only operators may set this";
-        let invalid = match other {
-            Some(pair) => Invalid::new("allowed_addresses", pair.prefix, format!("no others; {rest}")),
-            None => Invalid::new("port_security_enabled", false, format!("true; {rest}")),
+        let reason = "the network belongs to another project, so only operators may set this";
+        let invalid = match new_pair {
+            Some(pair) => Invalid::new("allowed_addresses", pair.prefix, format!("no others; {reason}")),
+            None => Invalid::new("port_security_enabled", false, format!("true; {reason}")),
         };
         Err(invalid.into())
     }
 
-    /// The security groups of a port: those that are named, or else those in which it is. A new one comes into the usual one.
-    async fn groups_of(
+    /// Resolves a port's security groups: those in `spec`, or else its current ones. A new port defaults to
+    /// the `default` group.
+    async fn resolve_groups(
         &mut self,
         spec: &PortSpec,
         record: &PortRecord,
@@ -260,20 +265,20 @@ impl Transaction<'_, '_> {
     ) -> Result<BTreeSet<Uuid>, EditError> {
         let mut groups = BTreeSet::new();
         match (spec::groups(spec, record.is_guarded)?, before) {
-            (Some(named), _) => {
-                for named in named {
-                    groups.insert(self.id(Kind::Group, named).await?);
+            (Some(names), _) => {
+                for name in names {
+                    groups.insert(self.resolve_id(Kind::Group, name).await?);
                 }
             }
             (None, _) if !record.is_guarded => {}
             (None, Some(before)) => groups.clone_from(before),
             (None, None) => {
-                groups.insert(self.usual_group().await?);
+                groups.insert(self.default_group().await?);
             }
         }
         for group in &groups {
             if before.is_none_or(|before| !before.contains(group)) {
-                self.keep_group(*group).await?;
+                self.guard_group(*group).await?;
             }
         }
         Ok(groups)

@@ -2,7 +2,9 @@
 
 use prismnet_proto::v1::Limit;
 
-use super::{Change, EditError, read::all, rules::OPERATIONS_OF_GROUP, transaction::Transaction};
+use super::{
+    Change, EditError, read::list_resources, rules::GROUP_DELETION_OPERATIONS, transaction::Transaction,
+};
 use crate::{
     metadata::{
         isolation::BudgetsRecord,
@@ -10,17 +12,17 @@ use crate::{
         records::{AddressGroupRecord, GroupRecord},
     },
     quota::{DELETION_BLOCKERS, QuotaUsage},
-    spec::{self, Limited},
+    spec::{self, LimitKind},
 };
 
-/// Changes how much a project may have. What is not named stays as it is.
+/// Sets the given quotas and budgets of a project, and leaves the others unchanged.
 #[derive(Debug)]
 pub(crate) struct LimitProject<'a> {
     pub(crate) limits: &'a [Limit],
 }
 
 impl Change for LimitProject<'_> {
-    type Made = QuotaUsage;
+    type Output = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         let key = keys::budgets(transaction.project);
@@ -28,35 +30,36 @@ impl Change for LimitProject<'_> {
         let mut budgets = stored.clone();
         for (subject, limit) in spec::limits(self.limits)? {
             match subject {
-                Limited::Count(kind) => transaction.held.limit(kind, limit),
-                Limited::Metadata(kind) => transaction.held.limit_metadata(kind, limit),
-                Limited::Budget(name) => drop(budgets.limits.insert(name.to_owned(), limit)),
+                LimitKind::Count(kind) => transaction.usage.limit(kind, limit),
+                LimitKind::Metadata(kind) => transaction.usage.limit_metadata(kind, limit),
+                LimitKind::Budget(name) => drop(budgets.limits.insert(name.to_owned(), limit)),
             }
         }
         if budgets != stored {
             transaction.records.replace(key, version, &budgets)?;
         }
-        Ok(transaction.held.clone())
+        Ok(transaction.usage.clone())
     }
 }
 
-/// Closes a project for good. It has nothing then, and never will.
+/// Closes a project permanently, so that it has no resources and cannot create any.
 #[derive(Debug)]
 pub(crate) struct CloseProject {
-    /// Nothing is changed. The answer is the one that there would be.
-    pub(crate) is_trial: bool,
+    /// Only checks whether closing would succeed.
+    pub(crate) is_dry_run: bool,
 }
 
 impl Change for CloseProject {
-    /// Whether nothing is left. What does not fit into one commit needs another one.
-    type Made = bool;
+    /// Whether closing is complete. If not, the caller repeats it for the deletions that did not fit in this
+    /// commit.
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
-        if self.is_trial {
-            transaction.held.clone().close(&DELETION_BLOCKERS)?;
+        if self.is_dry_run {
+            transaction.usage.clone().close(&DELETION_BLOCKERS)?;
             return Ok(true);
         }
-        transaction.held.close(&DELETION_BLOCKERS)?;
+        transaction.usage.close(&DELETION_BLOCKERS)?;
         let key = keys::budgets(transaction.project);
         if let Some((version, _)) = transaction.records.read::<BudgetsRecord>(&key).await? {
             transaction.records.delete(key, version);
@@ -66,24 +69,29 @@ impl Change for CloseProject {
 }
 
 impl Transaction<'_, '_> {
-    /// Takes away all security groups and address groups, which no port is in any more; false if there are more than fit into one commit.
+    /// Deletes all security groups and address groups of a project without ports. Returns false if they do
+    /// not fit in one commit.
     async fn remove_groups(&mut self) -> Result<bool, EditError> {
-        let (store, project) = (self.records.store(), Some(self.project));
-        let groups = all::<GroupRecord>(store, &keys::all(Kind::Group, project)).await?;
-        // Rules go first, since they name groups of both kinds.
+        let store = self.records.store();
+        let project = Some(self.project);
+        let groups = list_resources::<GroupRecord>(store, &keys::kind_prefix(Kind::Group, project)).await?;
+        // Delete rules first, because they reference both kinds of group.
         for group in &groups {
             if !self.remove_rules(group.id).await? {
                 return Ok(false);
             }
         }
         for group in groups {
-            if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
+            if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
                 return Ok(false);
             }
             self.remove_group(group.id, (group.version, &group.record)).await?;
         }
-        for group in all::<AddressGroupRecord>(store, &keys::all(Kind::AddressGroup, project)).await? {
-            if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
+        for group in
+            list_resources::<AddressGroupRecord>(store, &keys::kind_prefix(Kind::AddressGroup, project))
+                .await?
+        {
+            if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
                 return Ok(false);
             }
             self.remove_address_group(group.id, (group.version, &group.record)).await?;

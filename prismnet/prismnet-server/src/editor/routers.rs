@@ -1,4 +1,4 @@
-//! Changes of routers.
+//! Creates, updates and deletes routers.
 
 use metadata_store::Version;
 use prismnet_proto::v1::RouterSpec;
@@ -17,30 +17,30 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct CreateRouter<'a> {
     pub(crate) spec: &'a RouterSpec,
-    /// By name or id.
+    /// Subnet names or IDs.
     pub(crate) subnets: &'a [String],
 }
 
 impl Change for CreateRouter<'_> {
-    type Made = (Uuid, RouterRecord);
+    type Output = (Uuid, RouterRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let mut record = RouterRecord { stamp: transaction.stamp(), ..spec::router(self.spec, None)? };
         let id = Uuid::now_v7();
-        transaction.held.gain(Kind::Router, 1)?;
+        transaction.usage.allocate(Kind::Router, 1)?;
         transaction.rename(Kind::Router, id, "", &record.name).await?;
-        transaction.lead_outside(id, self.spec, &mut record).await?;
-        for named in self.subnets {
-            let subnet = transaction.id(Kind::Subnet, named).await?;
+        transaction.set_external_gateway(id, self.spec, &mut record).await?;
+        for name_or_id in self.subnets {
+            let subnet = transaction.resolve_id(Kind::Subnet, name_or_id).await?;
             transaction.connect(id, &mut record, subnet, None).await?;
         }
-        transaction.ensure_ways(&record).await?;
+        transaction.validate_next_hops(&record).await?;
         transaction.add(Kind::Router, id, &record)?;
         Ok((id, record))
     }
 }
 
-/// Changes a router, but not what it connects.
+/// Updates a router's attributes, gateway and routes, but not its interfaces.
 #[derive(Debug)]
 pub(crate) struct UpdateRouter<'a> {
     pub(crate) id: Uuid,
@@ -49,23 +49,20 @@ pub(crate) struct UpdateRouter<'a> {
 }
 
 impl Change for UpdateRouter<'_> {
-    type Made = RouterRecord;
+    type Output = RouterRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, RouterRecord) =
-            transaction.expected(Kind::Router, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Router, self.id, self.expected).await?;
         let record = spec::router(self.spec, Some(before.clone()))?;
         let mut record = RouterRecord { stamp: transaction.restamp(&before.stamp), ..record };
-        transaction.lead_outside(self.id, self.spec, &mut record).await?;
+        transaction.set_external_gateway(self.id, self.spec, &mut record).await?;
         if record.routes != before.routes || record.outside != before.outside {
-            transaction.ensure_ways(&record).await?;
+            transaction.validate_next_hops(&record).await?;
         }
         transaction.rename(Kind::Router, self.id, &before.name, &record.name).await?;
-        transaction.records.replace(
-            keys::object(Kind::Router, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        let key = keys::object(Kind::Router, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
@@ -78,19 +75,19 @@ pub(crate) struct DeleteRouter {
 }
 
 impl Change for DeleteRouter {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, RouterRecord) =
-            transaction.expected(Kind::Router, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Router, self.id, self.expected).await?;
         if let Some(subnet) = record.interfaces.keys().next() {
             return Err(EditError::in_use(Kind::Router, "subnet", subnet));
         }
         transaction.ensure_unused(Kind::Router, self.id).await?;
-        if let Some(outside) = &record.outside {
-            transaction.leave(outside.port).await?;
+        if let Some(gateway) = &record.outside {
+            transaction.remove_managed_port(gateway.port).await?;
         }
-        transaction.held.lose(Kind::Router, 1);
+        transaction.usage.release(Kind::Router, 1);
         transaction.rename(Kind::Router, self.id, &record.name, "").await?;
         transaction.remove(Kind::Router, self.id, version);
         Ok(())
@@ -98,17 +95,17 @@ impl Change for DeleteRouter {
 }
 
 impl Transaction<'_, '_> {
-    /// Makes sure that a router reaches all to whom its routes lead.
-    async fn ensure_ways(&mut self, record: &RouterRecord) -> Result<(), EditError> {
+    /// Checks that every route's next hop is in a connected subnet.
+    async fn validate_next_hops(&mut self, record: &RouterRecord) -> Result<(), EditError> {
         if record.routes.is_empty() {
             return Ok(());
         }
-        let connected = self.connected(record).await?;
+        let connected = self.connected_cidrs(record).await?;
         for (index, route) in record.routes.iter().enumerate() {
             if !connected.iter().any(|cidr| cidr.contains(&route.next_hop)) {
                 let accepted = "an address in a subnet that the router connects";
                 let invalid = Invalid::new("next_hop", route.next_hop, accepted);
-                return Err(invalid.within("routes", index).into());
+                return Err(invalid.at_index("routes", index).into());
             }
         }
         Ok(())

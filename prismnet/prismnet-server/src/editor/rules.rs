@@ -1,4 +1,7 @@
-//! Changes of the rules of security groups.
+//! Adds and deletes security group rules.
+//!
+//! A group's rules are hashed by content into 256 chains. Each chain is a sequence of pages, and each page is
+//! one record.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -12,17 +15,18 @@ use crate::{
         keys::{self, Kind},
         records::{AddressGroupRecord, GroupRecord, RemoteRecord, RuleRecord, RulesRecord},
     },
-    spec::{self, Named},
+    spec::{self, RemoteRef},
 };
 
-/// Most rules that are added at once, which is one commit. Of those that name other groups, some hundred fit into that.
+/// The maximum number of rules added in one commit. Only a few hundred fit if they reference other groups.
 const RULES_MAX: usize = 10_000;
-/// A record with so many rules gets no more. A change rewrites one record of each chain at most, so it fits into a commit however large the group is.
-const FULL: usize = 32;
-/// What the deletion of a group needs beside its rules, at most, and one rule more.
-pub(super) const OPERATIONS_OF_GROUP: usize = 20;
+/// A page with this many rules is full. A change rewrites at most one page per chain, so it fits in a commit
+/// regardless of the group's size.
+const FULL_PAGE_RULES: usize = 32;
+/// An upper bound on the commit operations needed to delete a group itself and one more rule.
+pub(super) const GROUP_DELETION_OPERATIONS: usize = 20;
 
-/// Adds rules to a security group, all or none.
+/// Adds rules to a security group atomically.
 #[derive(Debug)]
 pub(crate) struct AddRules<'a> {
     pub(crate) group: Uuid,
@@ -30,18 +34,18 @@ pub(crate) struct AddRules<'a> {
 }
 
 impl Change for AddRules<'_> {
-    type Made = Vec<(Uuid, RuleRecord)>;
+    type Output = Vec<(Uuid, RuleRecord)>;
 
-    fn wants(&self, project: &str) -> Vec<String> {
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
         let names: BTreeSet<String> =
-            self.rules.iter().take(RULES_MAX).filter_map(|rule| name(project, rule)).collect();
+            self.rules.iter().take(RULES_MAX).filter_map(|rule| remote_name_key(project, rule)).collect();
         names.into_iter().chain([keys::object(Kind::Group, project, self.group)]).collect()
     }
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        transaction.keep_group(self.group).await?;
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        transaction.guard_group(self.group).await?;
         transaction.touch::<GroupRecord>(Kind::Group, self.group).await?;
-        let rules = transaction.read_rules(self.rules).await?;
+        let rules = transaction.resolve_rules(self.rules).await?;
         transaction.add_rules(self.group, rules).await
     }
 }
@@ -54,32 +58,32 @@ pub(crate) struct DeleteRule {
 }
 
 impl Change for DeleteRule {
-    type Made = ();
+    type Output = ();
 
-    fn wants(&self, project: &str) -> Vec<String> {
-        vec![keys::page(project, self.group, keys::page_of(self.id, 0))]
+    fn prefetch_keys(&self, project: &str) -> Vec<String> {
+        vec![keys::rule_page(project, self.group, keys::rule_page_id(self.id, 0))]
     }
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let missing = || EditError::Missing { kind: Kind::Rule, named: self.id.to_string() };
-        let mut pages = transaction.chains(self.group, vec![self.id]).await?.into_iter().flatten();
-        let taken = pages.find_map(|mut page| Some((page.record.rules.remove(&self.id)?, page)));
-        let (rule, mut page) = taken.ok_or_else(missing)?;
+        let missing = || EditError::Missing { kind: Kind::Rule, name_or_id: self.id.to_string() };
+        let mut pages = transaction.read_chains(self.group, vec![self.id]).await?.into_iter().flatten();
+        let removed = pages.find_map(|mut page| Some((page.record.rules.remove(&self.id)?, page)));
+        let (rule, mut page) = removed.ok_or_else(missing)?;
         page.record.versions.remove(&self.id);
-        transaction.lose_rule(self.group, self.id, &rule);
+        transaction.release_rule(self.group, self.id, &rule);
         transaction.touch::<GroupRecord>(Kind::Group, self.group).await?;
         transaction.put_page(page)
     }
 }
 
-/// Where it is found which group a rule names, if it names one by its name.
-fn name(project: &str, rule: &RuleSpec) -> Option<String> {
+/// Returns the name index key of a rule's remote group, if the rule references it by name.
+fn remote_name_key(project: &str, rule: &RuleSpec) -> Option<String> {
     let groups = [(Kind::Group, &rule.remote_group), (Kind::AddressGroup, &rule.remote_address_group)];
-    let (kind, named) = groups.into_iter().find(|(_, named)| !named.is_empty())?;
-    named.parse::<Uuid>().is_err().then(|| keys::name(kind, project, named))
+    let (kind, name_or_id) = groups.into_iter().find(|(_, name_or_id)| !name_or_id.is_empty())?;
+    name_or_id.parse::<Uuid>().is_err().then(|| keys::name(kind, project, name_or_id))
 }
 
-/// A record with some rules of a group, while it is changed.
+/// A page of a group's rules that is being modified.
 #[derive(Debug)]
 struct RulesPage {
     key: String,
@@ -89,7 +93,7 @@ struct RulesPage {
 
 impl RulesPage {
     fn new(key: String, version: Version, mut record: RulesRecord) -> Self {
-        // The record gets another version, and the rules keep theirs.
+        // Pin each rule's version, so that rewriting the page does not change it.
         for id in record.rules.keys() {
             record.versions.entry(*id).or_insert(version);
         }
@@ -97,13 +101,15 @@ impl RulesPage {
     }
 }
 
-/// What a rule lets pass. In which chain a rule is follows from these words, so they stay the same for ever. All addresses of a family are anybody's.
-fn said(rule: &RuleRecord) -> String {
+/// Returns a canonical string for the traffic that a rule allows. A /0 prefix equals no remote. The string
+/// determines the rule's chain, so its format must never change.
+fn canonical_form(rule: &RuleRecord) -> String {
     let RuleRecord { is_egress, is_ipv6, protocol, first_port, last_port, remote, .. } = *rule;
     let direction = if is_egress { "egress" } else { "ingress" };
     let family = if is_ipv6 { "ipv6" } else { "ipv4" };
-    let shown = |number: Option<u16>| number.map_or_else(|| "any".to_owned(), |number| number.to_string());
-    let numbers = [protocol.map(u16::from), first_port, last_port].map(shown).join("-");
+    let format_number =
+        |number: Option<u16>| number.map_or_else(|| "any".to_owned(), |number| number.to_string());
+    let numbers = [protocol.map(u16::from), first_port, last_port].map(format_number).join("-");
     let remote = match remote {
         RemoteRecord::Prefix(prefix) if prefix.prefix_len() > 0 => prefix.to_string().replace('/', "-"),
         RemoteRecord::Anybody | RemoteRecord::Prefix(_) => "anybody".to_owned(),
@@ -113,8 +119,8 @@ fn said(rule: &RuleRecord) -> String {
     format!("{direction}-{family}-{numbers}-{remote}")
 }
 
-/// What a rule cannot be without, beside its own group.
-fn needs(group: Uuid, rule: &RuleRecord) -> Option<Uuid> {
+/// Returns the other security group or address group that a rule depends on.
+fn referenced_group(group: Uuid, rule: &RuleRecord) -> Option<Uuid> {
     match rule.remote {
         RemoteRecord::Group(other) if other != group => Some(other),
         RemoteRecord::AddressGroup(other) => Some(other),
@@ -122,38 +128,38 @@ fn needs(group: Uuid, rule: &RuleRecord) -> Option<Uuid> {
     }
 }
 
-/// The number of the chain that has the rules that say this.
-fn chain_of(said: &str) -> u8 {
+/// Hashes a rule's canonical form to its chain number.
+fn chain_of(canonical: &str) -> u8 {
     // FNV-1a.
     let add = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let hash = said.bytes().fold(0x811c_9dc5, add);
+    let hash = canonical.bytes().fold(0x811c_9dc5, add);
     hash.to_be_bytes().into_iter().fold(0, |number, byte| number ^ byte)
 }
 
 impl Transaction<'_, '_> {
-    /// What rules are, with whom they name. They stay.
-    pub(super) async fn read_rules(&mut self, specs: &[RuleSpec]) -> Result<Vec<RuleRecord>, EditError> {
+    /// Validates rule specs, and resolves and guards the groups that they reference.
+    pub(super) async fn resolve_rules(&mut self, specs: &[RuleSpec]) -> Result<Vec<RuleRecord>, EditError> {
         let mut rules = Vec::new();
-        for (index, spec) in spec::at_most("rules", specs, RULES_MAX)?.iter().enumerate() {
-            rules.push(self.read_rule(spec).await.map_err(|error| error.within("rules", index))?);
+        for (index, spec) in spec::ensure_max_len("rules", specs, RULES_MAX)?.iter().enumerate() {
+            rules.push(self.resolve_rule(spec).await.map_err(|error| error.within("rules", index))?);
         }
         Ok(rules)
     }
 
-    async fn read_rule(&mut self, spec: &RuleSpec) -> Result<RuleRecord, EditError> {
-        let remote = match spec::remote(spec)? {
-            Named::Anybody => RemoteRecord::Anybody,
-            Named::Prefix(prefix) => RemoteRecord::Prefix(prefix),
-            Named::Group(named) => {
-                let id = self.id(Kind::Group, named).await?;
-                self.keep_group(id).await?;
+    async fn resolve_rule(&mut self, spec: &RuleSpec) -> Result<RuleRecord, EditError> {
+        let remote = match spec::parse_remote(spec)? {
+            RemoteRef::Any => RemoteRecord::Anybody,
+            RemoteRef::Prefix(prefix) => RemoteRecord::Prefix(prefix),
+            RemoteRef::Group(name_or_id) => {
+                let id = self.resolve_id(Kind::Group, name_or_id).await?;
+                self.guard_group(id).await?;
                 RemoteRecord::Group(id)
             }
-            Named::AddressGroup(named) => {
-                let id = self.id(Kind::AddressGroup, named).await?;
-                if !self.records.keeps(&keys::object(Kind::AddressGroup, self.project, id)) {
+            RemoteRef::AddressGroup(name_or_id) => {
+                let id = self.resolve_id(Kind::AddressGroup, name_or_id).await?;
+                if !self.records.has_version_check(&keys::object(Kind::AddressGroup, self.project, id)) {
                     let (version, _): (_, AddressGroupRecord) = self.object(Kind::AddressGroup, id).await?;
-                    self.keep_own(Kind::AddressGroup, id, version);
+                    self.guard_own(Kind::AddressGroup, id, version);
                 }
                 RemoteRecord::AddressGroup(id)
             }
@@ -161,19 +167,19 @@ impl Transaction<'_, '_> {
         Ok(RuleRecord { stamp: self.stamp(), ..spec::rule(spec, remote)? })
     }
 
-    /// The chains that these rules are in, each up to its last record, which is empty if it is not there.
-    async fn chains(&mut self, group: Uuid, rules: Vec<Uuid>) -> Result<Vec<Vec<RulesPage>>, EditError> {
+    /// Reads all pages of the chain of each rule ID. A chain's last page is empty if it does not exist yet.
+    async fn read_chains(&mut self, group: Uuid, rules: Vec<Uuid>) -> Result<Vec<Vec<RulesPage>>, EditError> {
         let mut chains: Vec<Vec<RulesPage>> = rules.iter().map(|_| Vec::new()).collect();
         for number in 0.. {
-            let goes_on = |chain: &[RulesPage]| chain.last().is_none_or(|last| last.record.has_next);
-            let open = chains.iter_mut().zip(&rules).filter(|(chain, _)| goes_on(chain));
-            let key = |rule: &Uuid| keys::page(self.project, group, keys::page_of(*rule, number));
-            let open: Vec<_> = open.map(|(chain, rule)| (chain, key(rule))).collect();
-            if open.is_empty() {
+            let has_more = |chain: &[RulesPage]| chain.last().is_none_or(|last| last.record.has_next);
+            let unfinished = chains.iter_mut().zip(&rules).filter(|(chain, _)| has_more(chain));
+            let key = |rule: &Uuid| keys::rule_page(self.project, group, keys::rule_page_id(*rule, number));
+            let unfinished: Vec<_> = unfinished.map(|(chain, rule)| (chain, key(rule))).collect();
+            if unfinished.is_empty() {
                 break;
             }
-            self.records.fetch(open.iter().map(|(_, key)| key.clone()).collect()).await?;
-            for (chain, key) in open {
+            self.records.fetch(unfinished.iter().map(|(_, key)| key.clone()).collect()).await?;
+            for (chain, key) in unfinished {
                 let (version, record) = self.records.read(&key).await?.unwrap_or_default();
                 chain.push(RulesPage::new(key, version, record));
             }
@@ -181,9 +187,9 @@ impl Transaction<'_, '_> {
         Ok(chains)
     }
 
-    /// Writes it anew, or takes it away if nothing is left in it or behind it.
+    /// Writes a page, or deletes it if it is empty and has no successor.
     fn put_page(&mut self, RulesPage { key, version, mut record }: RulesPage) -> Result<(), EditError> {
-        record.has_next |= record.rules.len() >= FULL;
+        record.has_next |= record.rules.len() >= FULL_PAGE_RULES;
         if record.rules.is_empty() && !record.has_next {
             self.records.delete(key, version);
             return Ok(());
@@ -191,81 +197,88 @@ impl Transaction<'_, '_> {
         Ok(self.records.replace(key, version, &record)?)
     }
 
-    /// Adds rules to a group that stays, or is new. None of them may say what another one says; the project's record, which counts rules,
-    /// keeps anybody from adding one meanwhile.
+    /// Adds rules to a group that is new or guarded, and rejects duplicates. Concurrent additions conflict on
+    /// the project's record, which counts rules.
     pub(super) async fn add_rules(
         &mut self,
         group: Uuid,
         rules: Vec<RuleRecord>,
     ) -> Result<Vec<(Uuid, RuleRecord)>, EditError> {
         let mut by_chain: BTreeMap<u8, Vec<(String, usize)>> = BTreeMap::new();
-        for (place, rule) in rules.iter().enumerate() {
-            let said = said(rule);
-            by_chain.entry(chain_of(&said)).or_default().push((said, place));
+        for (index, rule) in rules.iter().enumerate() {
+            let canonical = canonical_form(rule);
+            by_chain.entry(chain_of(&canonical)).or_default().push((canonical, index));
         }
-        let firsts = by_chain.keys().map(|chain| keys::rule_id(group, 0, *chain)).collect();
-        let chains = self.chains(group, firsts).await?;
-        // Later rules have larger numbers, so that people see them in the order in which they were made.
-        let first = (photon_records::unix_ms() << 12) | u64::from(rand::random::<u16>() >> 4);
+        let chain_ids = by_chain.keys().map(|chain| keys::rule_id(group, 0, *chain)).collect();
+        let chains = self.read_chains(group, chain_ids).await?;
+        // Rule numbers increase with time, so that rules are listed in creation order.
+        let first_number = (photon_records::unix_ms() << 12) | u64::from(rand::random::<u16>() >> 4);
         let mut ids = vec![Uuid::nil(); rules.len()];
-        for ((chain, wanted), mut pages) in by_chain.into_iter().zip(chains) {
-            let there = || pages.iter().flat_map(|page| &page.record.rules);
-            let mut known: HashMap<_, _> = there().map(|(id, rule)| (said(rule), Some(*id))).collect();
-            let mut taken: HashSet<Uuid> = there().map(|(id, _)| *id).collect();
-            // Earlier versions have let records grow. Such a one is the last of its chain, which goes on only by a change of it.
-            let roomy = pages.iter().position(|page| page.record.rules.len() < FULL);
-            let mut page = pages.swap_remove(roomy.unwrap_or(pages.len() - 1));
-            for (said, place) in wanted {
-                match known.insert(said.clone(), None) {
-                    Some(Some(rule)) => return Err(EditError::SameRule { rule }),
-                    Some(None) => return Err(EditError::RuleTwice { said }),
+        for ((chain, additions), mut pages) in by_chain.into_iter().zip(chains) {
+            let existing = || pages.iter().flat_map(|page| &page.record.rules);
+            let mut by_content: HashMap<_, _> =
+                existing().map(|(id, rule)| (canonical_form(rule), Some(*id))).collect();
+            let mut used_ids: HashSet<Uuid> = existing().map(|(id, _)| *id).collect();
+            // Earlier versions let pages grow without limit. Such a page ends its chain, and gets a successor
+            // only when it is rewritten.
+            let first_unfilled = pages.iter().position(|page| page.record.rules.len() < FULL_PAGE_RULES);
+            let mut page = pages.swap_remove(first_unfilled.unwrap_or(pages.len() - 1));
+            for (canonical, index) in additions {
+                match by_content.insert(canonical.clone(), None) {
+                    Some(Some(rule)) => return Err(EditError::RuleExists { rule }),
+                    Some(None) => return Err(EditError::DuplicateRule { rule: canonical }),
                     None => {}
                 }
-                let mut number = first + place as u64;
-                while !taken.insert(keys::rule_id(group, number, chain)) {
+                let mut number = first_number + index as u64;
+                while !used_ids.insert(keys::rule_id(group, number, chain)) {
                     number += 1;
                 }
-                let (rule, id) = (&rules[place], keys::rule_id(group, number, chain));
-                self.held.gain(Kind::Rule, 1)?;
-                needs(group, rule).map_or(Ok(()), |other| self.bind(other, (Kind::Rule, id)))?;
+                let rule = &rules[index];
+                let id = keys::rule_id(group, number, chain);
+                self.usage.allocate(Kind::Rule, 1)?;
+                if let Some(other) = referenced_group(group, rule) {
+                    self.add_dependency(other, (Kind::Rule, id))?;
+                }
                 page.record.rules.insert(id, rule.clone());
-                ids[place] = id;
+                ids[index] = id;
             }
             self.put_page(page)?;
         }
         Ok(ids.into_iter().zip(rules).collect())
     }
 
-    /// Notes that a rule goes.
-    fn lose_rule(&mut self, group: Uuid, id: Uuid, rule: &RuleRecord) {
-        self.held.lose(Kind::Rule, 1);
-        if let Some(other) = needs(group, rule) {
-            self.unbind(other, (Kind::Rule, id));
+    /// Releases a deleted rule's quota and dependency.
+    fn release_rule(&mut self, group: Uuid, id: Uuid, rule: &RuleRecord) {
+        self.usage.release(Kind::Rule, 1);
+        if let Some(other) = referenced_group(group, rule) {
+            self.remove_dependency(other, (Kind::Rule, id));
         }
     }
 
-    /// Takes away the rules of a group; false if there are more than fit into one commit.
+    /// Deletes a group's rules. Returns false if they do not all fit in one commit.
     pub(super) async fn remove_rules(&mut self, group: Uuid) -> Result<bool, EditError> {
-        let (store, prefix, mut token) = (self.records.store(), keys::rules(self.project, group), None);
+        let store = self.records.store();
+        let prefix = keys::rules(self.project, group);
+        let mut token = None;
         loop {
             let Page { records, next, .. } = store.scan(&prefix, 0, token.as_ref()).await?;
-            for found in records {
-                if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
+            for entry in records {
+                if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
                     return Ok(false);
                 }
-                let record = found.decode()?;
-                let mut page = RulesPage::new(found.key, found.version, record);
+                let record = entry.decode()?;
+                let mut page = RulesPage::new(entry.key, entry.version, record);
                 while let Some((id, rule)) = page.record.rules.pop_first() {
-                    if !self.records.has_room_for(OPERATIONS_OF_GROUP) {
-                        // The next commit goes on with it.
+                    if !self.records.has_capacity_for(GROUP_DELETION_OPERATIONS) {
+                        // Leave the rest of the page for the next commit.
                         page.record.rules.insert(id, rule);
                         self.records.replace(page.key, page.version, &page.record)?;
                         return Ok(false);
                     }
                     page.record.versions.remove(&id);
-                    self.lose_rule(group, id, &rule);
+                    self.release_rule(group, id, &rule);
                 }
-                self.records.delete_along(page.key);
+                self.records.delete_unchecked(page.key);
             }
             token = next;
             if token.is_none() {

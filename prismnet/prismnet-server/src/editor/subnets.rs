@@ -1,4 +1,4 @@
-//! Changes of subnets.
+//! Creates, updates and deletes subnets.
 
 use futures::future::try_join_all;
 use ipnet::IpNet;
@@ -18,7 +18,7 @@ use crate::{
     spec::{self, Invalid},
 };
 
-/// Most subnets of a network: with them, it is deleted in one commit.
+/// The maximum number of subnets per network, so that a network can be deleted in one commit.
 pub(super) const SUBNETS_MAX: usize = 100;
 
 /// Creates a subnet in a network of the project.
@@ -29,25 +29,25 @@ pub(crate) struct CreateSubnet<'a> {
 }
 
 impl Change for CreateSubnet<'_> {
-    type Made = (Uuid, SubnetRecord);
+    type Output = (Uuid, SubnetRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, record): (_, NetworkRecord) = transaction.object(Kind::Network, self.network).await?;
         let network = Stored { project: transaction.project.to_owned(), id: self.network, version, record };
         transaction.touch::<NetworkRecord>(Kind::Network, self.network).await?;
-        transaction.keep(Kind::Network, &network);
-        let others = transaction.subnets_of(&network).await?;
-        if others.len() >= SUBNETS_MAX {
-            let found = format!("one with {} subnets", others.len());
+        transaction.guard(Kind::Network, &network);
+        let existing = transaction.subnets_of(&network).await?;
+        if existing.len() >= SUBNETS_MAX {
+            let description = format!("one with {} subnets", existing.len());
             let accepted = format!("a network with fewer than {SUBNETS_MAX}");
-            return Err(Invalid::new("network", found, accepted).into());
+            return Err(Invalid::new("network", description, accepted).into());
         }
-        let cidrs: Vec<IpNet> = others.iter().map(|other| other.record.cidr).collect();
+        let cidrs: Vec<IpNet> = existing.iter().map(|other| other.record.cidr).collect();
         transaction.add_subnet((self.network, network.record.mtu), self.spec, &cidrs).await
     }
 }
 
-/// Changes a subnet.
+/// Updates a subnet.
 #[derive(Debug)]
 pub(crate) struct UpdateSubnet<'a> {
     pub(crate) id: Uuid,
@@ -56,22 +56,19 @@ pub(crate) struct UpdateSubnet<'a> {
 }
 
 impl Change for UpdateSubnet<'_> {
-    type Made = SubnetRecord;
+    type Output = SubnetRecord;
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let (version, before): (_, SubnetRecord) =
-            transaction.expected(Kind::Subnet, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Subnet, self.id, self.expected).await?;
         let record = spec::subnet(self.spec, Some(before.clone()))?;
         let record = SubnetRecord { stamp: transaction.restamp(&before.stamp), ..record };
         if record.gateway != before.gateway {
-            transaction.ensure_gateway_moves(self.id, &before, &record).await?;
+            transaction.validate_gateway_change(self.id, &before, &record).await?;
         }
         transaction.rename(Kind::Subnet, self.id, &before.name, &record.name).await?;
-        transaction.records.replace(
-            keys::object(Kind::Subnet, transaction.project, self.id),
-            version,
-            &record,
-        )?;
+        let key = keys::object(Kind::Subnet, transaction.project, self.id);
+        transaction.records.replace(key, version, &record)?;
         Ok(record)
     }
 }
@@ -84,11 +81,11 @@ pub(crate) struct DeleteSubnet {
 }
 
 impl Change for DeleteSubnet {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let subnet: (Version, SubnetRecord) =
-            transaction.expected(Kind::Subnet, self.id, self.expected).await?;
+            transaction.object_at_version(Kind::Subnet, self.id, self.expected).await?;
         transaction.ensure_unused(Kind::Subnet, self.id).await?;
         transaction.touch::<NetworkRecord>(Kind::Network, subnet.1.network).await?;
         transaction.remove_subnet(self.id, subnet).await
@@ -96,62 +93,62 @@ impl Change for DeleteSubnet {
 }
 
 impl Transaction<'_, '_> {
-    /// Adds a subnet to a network that stays, or is new, and has these already.
+    /// Adds a subnet to a network that is new or guarded. `existing` lists the network's other CIDRs.
     pub(super) async fn add_subnet(
         &mut self,
         (network, mtu): (Uuid, u16),
         spec: &SubnetSpec,
-        others: &[IpNet],
+        existing: &[IpNet],
     ) -> Result<(Uuid, SubnetRecord), EditError> {
         let record = SubnetRecord { network, stamp: self.stamp(), ..spec::subnet(spec, None)? };
-        ensure_apart(record.cidr, others)?;
-        if !spec::carries(mtu, record.cidr) {
-            let needed = spec::MTU_OF_IPV6;
+        ensure_no_overlap(record.cidr, existing)?;
+        if !spec::mtu_supports(mtu, record.cidr) {
+            let mtu_min = spec::IPV6_MTU_MIN;
             let accepted =
-                format!("a subnet of IPv4, as the network's mtu is {mtu}, and IPv6 needs {needed}");
+                format!("a subnet of IPv4, as the network's mtu is {mtu}, and IPv6 needs {mtu_min}");
             return Err(Invalid::new("cidr", record.cidr, accepted).into());
         }
         let id = Uuid::now_v7();
-        self.held.gain(Kind::Subnet, 1)?;
+        self.usage.allocate(Kind::Subnet, 1)?;
         self.rename(Kind::Subnet, id, "", &record.name).await?;
         self.add(Kind::Subnet, id, &record)?;
-        self.bind(network, (Kind::Subnet, id))?;
+        self.add_dependency(network, (Kind::Subnet, id))?;
         Ok((id, record))
     }
 
-    /// Takes away a subnet of which nobody has an address.
+    /// Deletes a subnet that has no allocated addresses.
     pub(super) async fn remove_subnet(
         &mut self,
         id: Uuid,
         (version, record): (Version, SubnetRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Kind::Subnet, 1);
+        self.usage.release(Kind::Subnet, 1);
         self.rename(Kind::Subnet, id, &record.name, "").await?;
         self.remove(Kind::Subnet, id, version);
-        self.unbind(record.network, (Kind::Subnet, id));
+        self.remove_dependency(record.network, (Kind::Subnet, id));
         Ok(())
     }
 
-    /// The subnets of a network, the oldest first.
+    /// Reads a network's subnets, oldest first.
     pub(super) async fn subnets_of(
         &self,
         network: &Stored<NetworkRecord>,
     ) -> Result<Vec<Stored<SubnetRecord>>, EditError> {
-        let listed = self.records.keys_under(&keys::uses_by(network.id, Kind::Subnet)).await?;
-        let ids = listed.iter().filter_map(|key| keys::id_of(key));
+        let subnet_keys = self.records.keys_under(&keys::uses_by_kind(network.id, Kind::Subnet)).await?;
+        let ids = subnet_keys.iter().filter_map(|key| keys::id_of(key));
         let reads: Vec<_> = ids.map(|id| self.subnet(&network.project, id)).collect();
         Ok(try_join_all(reads).await?.into_iter().flatten().collect())
     }
 
-    /// A subnet, unless somebody has just deleted it.
+    /// Reads a subnet. Returns `None` if it was deleted concurrently.
     async fn subnet(&self, project: &str, id: Uuid) -> Result<Option<Stored<SubnetRecord>>, StoreError> {
-        let found = self.records.look(&keys::object(Kind::Subnet, project, id)).await?;
-        Ok(found.map(|(version, record)| Stored { project: project.to_owned(), id, version, record }))
+        let stored = self.records.peek(&keys::object(Kind::Subnet, project, id)).await?;
+        Ok(stored.map(|(version, record)| Stored { project: project.to_owned(), id, version, record }))
     }
 
-    /// Makes sure that no router has the gateway's address before it moves, and no other project the one that it gets. A port of the project's
-    /// own can be the gateway.
-    async fn ensure_gateway_moves(
+    /// Fails if a router has the old gateway address, or another project has the new one. A port of the same
+    /// project may be the gateway.
+    async fn validate_gateway_change(
         &mut self,
         id: Uuid,
         before: &SubnetRecord,
@@ -161,7 +158,7 @@ impl Transaction<'_, '_> {
         for address in [before.gateway, after.gateway].into_iter().flatten() {
             let key = keys::address(id, address);
             let Some((version, owner)) = read::<OwnerRecord>(store, &key).await? else {
-                self.records.keep(key, Version::ABSENT);
+                self.records.require_unchanged(key, Version::ABSENT);
                 continue;
             };
             let port = read::<PortRecord>(store, &keys::object(Kind::Port, &owner.project, owner.id)).await?;
@@ -172,15 +169,14 @@ impl Transaction<'_, '_> {
             if after.gateway == Some(address) && owner.project != self.project {
                 return Err(EditError::AddressTaken { address });
             }
-            self.records.keep(key, version);
+            self.records.require_unchanged(key, version);
         }
         Ok(())
     }
 }
 
-/// Refuses a subnet that has addresses in common with another one.
-pub(super) fn ensure_apart(cidr: IpNet, others: &[IpNet]) -> Result<(), EditError> {
-    match others.iter().find(|other| ipam::overlap(**other, cidr)) {
+pub(super) fn ensure_no_overlap(cidr: IpNet, existing: &[IpNet]) -> Result<(), EditError> {
+    match existing.iter().find(|other| ipam::overlap(**other, cidr)) {
         Some(other) => Err(EditError::Overlaps { cidr, other: *other }),
         None => Ok(()),
     }

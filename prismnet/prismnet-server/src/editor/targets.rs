@@ -1,7 +1,7 @@
-//! Whom floating IPs are for: a port's address, and the router by which packets come and go.
+//! Associates floating IPs with a port's fixed IP and with the router that carries their traffic.
 //!
-//! Which port and which router a floating IP needs is noted at both, and the project's record is written anew with it. So whoever takes one of them
-//! away at the same time decides again.
+//! An association records a dependency on both the port and the router, and rewrites the project's record. A
+//! concurrent deletion of either therefore conflicts and is retried.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -12,116 +12,120 @@ use uuid::Uuid;
 
 use super::{
     EditError,
-    port_claims::ensure_free_hand,
-    read::{all, keyed},
+    port_claims::ensure_unmanaged,
+    read::{list_resources, parse_keys},
     transaction::Transaction,
 };
 use crate::{
     metadata::{
         keys::{self, Kind},
-        records::{AddressOfPort, FloatingIpRecord, PortRecord, RouterRecord, TargetRecord},
+        records::{FixedAddress, FloatingIpRecord, PortRecord, RouterRecord, TargetRecord},
     },
-    spec::{self, Invalid, called},
+    spec::{self, Invalid, name_or_id},
 };
 
-/// A floating IP, its version and its record.
-type Float = (Uuid, Version, FloatingIpRecord);
+/// A floating IP's ID, version and record.
+type StoredFloatingIp = (Uuid, Version, FloatingIpRecord);
 
 impl Transaction<'_, '_> {
-    /// Notes in the record of a floating IP whom it is for after the change.
-    pub(super) async fn aim(
+    /// Sets, changes or clears a floating IP's target according to `spec`.
+    pub(super) async fn update_association(
         &mut self,
         id: Uuid,
         spec: &FloatingIpSpec,
         record: &mut FloatingIpRecord,
     ) -> Result<(), EditError> {
         let field = "fixed_address";
-        let wanted = spec::given_address(field, spec.fixed_address.as_deref().unwrap_or_default())?;
+        let requested =
+            spec::parse_optional_address(field, spec.fixed_address.as_deref().unwrap_or_default())?;
         let before = record.target;
         let port = match (spec.port.as_deref(), before) {
-            (None, Some(before)) if wanted.is_some() => Some(before.port),
-            (None, _) if wanted.is_none() => return Ok(()),
+            (None, Some(before)) if requested.is_some() => Some(before.port),
+            (None, _) if requested.is_none() => return Ok(()),
             (None | Some(""), _) => None,
-            (Some(named), _) => Some(self.id(Kind::Port, named).await?),
+            (Some(name_or_id), _) => Some(self.resolve_id(Kind::Port, name_or_id).await?),
         };
-        record.target = match (port, wanted) {
-            (Some(port), wanted) => Some(self.target(id, record, port, wanted).await?),
-            (None, Some(wanted)) => return Err(Invalid::new(field, wanted, "nothing without port").into()),
+        record.target = match (port, requested) {
+            (Some(port), requested) => Some(self.resolve_target(id, record, port, requested).await?),
+            (None, Some(requested)) => {
+                return Err(Invalid::new(field, requested, "nothing without port").into());
+            }
             (None, None) => None,
         };
-        self.retarget(id, before, record.target)
+        self.update_target_dependencies(id, before, record.target)
     }
 
-    /// Notes what a floating IP needs after the change.
-    pub(super) fn retarget(
+    /// Moves a floating IP's dependencies to its new port and router.
+    pub(super) fn update_target_dependencies(
         &mut self,
         id: Uuid,
         before: Option<TargetRecord>,
         after: Option<TargetRecord>,
     ) -> Result<(), EditError> {
         if before != after {
-            self.held.tie();
+            self.usage.mark_dirty();
         }
-        self.rebind((Kind::FloatingIp, id), &needs(before), &needs(after))
+        self.update_dependencies((Kind::FloatingIp, id), &dependencies(before), &dependencies(after))
     }
 
-    /// The address of a port that a floating IP can be for, and the router between them.
-    async fn target(
+    /// Selects the port's fixed IP for a floating IP, and a router that connects the two.
+    async fn resolve_target(
         &mut self,
         id: Uuid,
         record: &FloatingIpRecord,
         port: Uuid,
-        wanted: Option<IpAddr>,
+        requested: Option<IpAddr>,
     ) -> Result<TargetRecord, EditError> {
-        let (version, found): (_, PortRecord) = self.object(Kind::Port, port).await?;
-        ensure_free_hand(&found)?;
-        self.keep_own(Kind::Port, port, version);
-        let own = choose(&found, record.address, wanted)?;
-        for (other, _, float) in self.floats(port).await? {
-            let is_same = float.target.is_some_and(|target| target.address == own.address);
-            if other != id && is_same && float.network == record.network {
-                return Err(EditError::in_use(Kind::Port, Kind::FloatingIp.word(), other));
+        let (version, port_record): (_, PortRecord) = self.object(Kind::Port, port).await?;
+        ensure_unmanaged(&port_record)?;
+        self.guard_own(Kind::Port, port, version);
+        let fixed_ip = select_fixed_ip(&port_record, record.address, requested)?;
+        for (other, _, floating_ip) in self.dependent_floating_ips(port).await? {
+            let is_same = floating_ip.target.is_some_and(|target| target.address == fixed_ip.address);
+            if other != id && is_same && floating_ip.network == record.network {
+                return Err(EditError::in_use(Kind::Port, Kind::FloatingIp.display_name(), other));
             }
         }
-        let prefix = keys::all(Kind::Router, Some(self.project));
-        let mut routers = all::<RouterRecord>(self.records.store(), &prefix).await?;
+        let prefix = keys::kind_prefix(Kind::Router, Some(self.project));
+        let mut routers = list_resources::<RouterRecord>(self.records.store(), &prefix).await?;
         routers.retain(|router| {
-            let outside = router.record.outside.as_ref();
-            let is_outside = outside.is_some_and(|outside| outside.network == record.network);
-            is_outside && router.record.interfaces.contains_key(&own.subnet)
+            let gateway = router.record.outside.as_ref();
+            let has_gateway = gateway.is_some_and(|gateway| gateway.network == record.network);
+            has_gateway && router.record.interfaces.contains_key(&fixed_ip.subnet)
         });
         let Some(router) = routers.first() else {
             let network = self.network(record.network, |network| network.is_external).await?;
             let accepted = format!(
                 "a port in a subnet that one of the project's routers connects with the external network {}; connect it first",
-                called(&network.record.name, network.id)
+                name_or_id(&network.record.name, network.id)
             );
-            return Err(Invalid::new("port", called(&found.name, port), accepted).into());
+            return Err(Invalid::new("port", name_or_id(&port_record.name, port), accepted).into());
         };
-        self.keep(Kind::Router, router);
-        Ok(TargetRecord { port, address: own.address, router: router.id })
+        self.guard(Kind::Router, router);
+        Ok(TargetRecord { port, address: fixed_ip.address, router: router.id })
     }
 
-    /// The floating IPs that need a port, or a router.
-    async fn floats(&mut self, id: Uuid) -> Result<Vec<Float>, EditError> {
-        let floats = keyed(self.records.store(), &keys::uses_by(id, Kind::FloatingIp), keys::id_of).await?;
-        self.read_floats(floats).await
+    /// Reads the floating IPs that depend on a port or router.
+    async fn dependent_floating_ips(&mut self, id: Uuid) -> Result<Vec<StoredFloatingIp>, EditError> {
+        let floating_ips =
+            parse_keys(self.records.store(), &keys::uses_by_kind(id, Kind::FloatingIp), keys::id_of).await?;
+        self.read_floating_ips(floating_ips).await
     }
 
-    async fn read_floats(&mut self, ids: Vec<Uuid>) -> Result<Vec<Float>, EditError> {
-        let mut floats = Vec::new();
+    async fn read_floating_ips(&mut self, ids: Vec<Uuid>) -> Result<Vec<StoredFloatingIp>, EditError> {
+        let mut floating_ips = Vec::new();
         for id in ids {
-            let found: Option<(Version, FloatingIpRecord)> =
+            let stored: Option<(Version, FloatingIpRecord)> =
                 self.records.read(&keys::object(Kind::FloatingIp, self.project, id)).await?;
-            // What is not there any more, somebody else has just deleted. So the commit is refused, and decided again.
-            floats.extend(found.map(|(version, record)| (id, version, record)));
+            // A missing record was deleted concurrently, so this commit will conflict and be retried.
+            floating_ips.extend(stored.map(|(version, record)| (id, version, record)));
         }
-        self.depend_on_held();
-        Ok(floats)
+        self.guard_usage();
+        Ok(floating_ips)
     }
 
-    /// Makes sure that no floating IP is for one of these addresses of a port, which go.
-    pub(super) async fn ensure_no_floats(
+    /// Fails if a floating IP targets one of the addresses being removed from a port.
+    pub(super) async fn ensure_no_floating_ips(
         &mut self,
         port: Uuid,
         addresses: &[IpAddr],
@@ -129,29 +133,37 @@ impl Transaction<'_, '_> {
         if addresses.is_empty() {
             return Ok(());
         }
-        let floats = self.floats(port).await?;
-        let is_for = |target: TargetRecord| addresses.contains(&target.address);
-        match floats.iter().find(|(_, _, float)| float.target.is_some_and(is_for)) {
-            Some((float, ..)) => Err(EditError::in_use(Kind::Port, Kind::FloatingIp.word(), float)),
+        let floating_ips = self.dependent_floating_ips(port).await?;
+        let is_removed = |target: TargetRecord| addresses.contains(&target.address);
+        match floating_ips.iter().find(|(_, _, floating_ip)| floating_ip.target.is_some_and(is_removed)) {
+            Some((floating_ip, ..)) => {
+                Err(EditError::in_use(Kind::Port, Kind::FloatingIp.display_name(), floating_ip))
+            }
             None => Ok(()),
         }
     }
 
-    /// Makes sure that a router carries no packets of a floating IP to a subnet.
-    pub(super) async fn ensure_no_floats_by(&mut self, router: Uuid, cidr: IpNet) -> Result<(), EditError> {
-        let floats = self.floats(router).await?;
-        let is_there = |target: TargetRecord| cidr.contains(&target.address);
-        match floats.iter().find(|(_, _, float)| float.target.is_some_and(is_there)) {
-            Some((float, ..)) => Err(EditError::in_use(Kind::Subnet, Kind::FloatingIp.word(), float)),
+    /// Fails if a floating IP uses the router to reach an address in `cidr`.
+    pub(super) async fn ensure_no_floating_ips_via(
+        &mut self,
+        router: Uuid,
+        cidr: IpNet,
+    ) -> Result<(), EditError> {
+        let floating_ips = self.dependent_floating_ips(router).await?;
+        let is_in_subnet = |target: TargetRecord| cidr.contains(&target.address);
+        match floating_ips.iter().find(|(_, _, floating_ip)| floating_ip.target.is_some_and(is_in_subnet)) {
+            Some((floating_ip, ..)) => {
+                Err(EditError::in_use(Kind::Subnet, Kind::FloatingIp.display_name(), floating_ip))
+            }
             None => Ok(()),
         }
     }
 
-    /// Takes a port from its floating IPs, which stay.
-    pub(super) async fn release_floats(&mut self, port: Uuid) -> Result<(), EditError> {
-        let floats = self.users(Kind::Port, port, Kind::FloatingIp).await?;
-        for (id, version, before) in self.read_floats(floats).await? {
-            self.retarget(id, before.target, None)?;
+    /// Disassociates all floating IPs from a port, without releasing them.
+    pub(super) async fn disassociate_floating_ips(&mut self, port: Uuid) -> Result<(), EditError> {
+        let floating_ips = self.dependents(Kind::Port, port, Kind::FloatingIp).await?;
+        for (id, version, before) in self.read_floating_ips(floating_ips).await? {
+            self.update_target_dependencies(id, before.target, None)?;
             let stamp = self.restamp(&before.stamp);
             let record = FloatingIpRecord { target: None, stamp, ..before };
             self.records.replace(keys::object(Kind::FloatingIp, self.project, id), version, &record)?;
@@ -160,20 +172,26 @@ impl Transaction<'_, '_> {
     }
 }
 
-fn needs(target: Option<TargetRecord>) -> BTreeSet<Uuid> {
+fn dependencies(target: Option<TargetRecord>) -> BTreeSet<Uuid> {
     target.into_iter().flat_map(|target| [target.port, target.router]).collect()
 }
 
-/// The address of a port that a floating IP is for: the one that is wanted, or the first one of the same family.
-fn choose(port: &PortRecord, floating: IpAddr, wanted: Option<IpAddr>) -> Result<AddressOfPort, Invalid> {
-    let mut of_family = port.addresses.iter().filter(|own| own.address.is_ipv4() == floating.is_ipv4());
-    let found = of_family.clone().find(|own| wanted.is_none_or(|wanted| wanted == own.address));
-    found.copied().ok_or_else(|| {
-        let accepted = match of_family.next() {
+/// Returns the port's requested address, or its first one in the floating IP's family.
+fn select_fixed_ip(
+    port: &PortRecord,
+    floating: IpAddr,
+    requested: Option<IpAddr>,
+) -> Result<FixedAddress, Invalid> {
+    let mut candidates =
+        port.addresses.iter().filter(|fixed_ip| fixed_ip.address.is_ipv4() == floating.is_ipv4());
+    let selected =
+        candidates.clone().find(|fixed_ip| requested.is_none_or(|requested| requested == fixed_ip.address));
+    selected.copied().ok_or_else(|| {
+        let accepted = match candidates.next() {
             Some(_) => "an address of the port, of the same family as the floating IP",
             None => "nothing, as the port has no address of the same family as the floating IP",
         };
-        let shown = wanted.map_or_else(|| "the port's".to_owned(), |wanted| wanted.to_string());
-        Invalid::new("fixed_address", shown, accepted)
+        let value = requested.map_or_else(|| "the port's".to_owned(), |requested| requested.to_string());
+        Invalid::new("fixed_address", value, accepted)
     })
 }

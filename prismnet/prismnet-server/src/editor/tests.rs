@@ -1,4 +1,5 @@
-//! Several processes that change the same, and what is left when they are done.
+//! Tests of transactions, including concurrent ones from several processes, and of the records that they
+//! leave.
 
 mod addresses;
 mod groups;
@@ -20,29 +21,29 @@ use crate::metadata::{
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Where all processes of a test keep what they have.
+/// The store that all of a test's editors share.
 struct Cloud {
     store: ServiceStore,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Cloud {
     async fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
-        Self { store: ServiceStore::over(Arc::new(store)), _folder: folder }
+        let dir = TempDir::new().unwrap();
+        let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
+        Self { store: ServiceStore::over(Arc::new(store)), _dir: dir }
     }
 
-    /// Another process.
+    /// Returns a new editor, which simulates a separate process.
     fn editor(&self) -> Editor {
         Editor::new(self.store.clone(), AddressCache::follow(&self.store))
     }
 
-    /// All that is stored, and since when.
+    /// Returns the key and version of every record.
     async fn records(&self) -> Vec<(String, Version)> {
         let page = self.store.scan(keys::PREFIX, 0, None).await.unwrap();
         assert!(page.next.is_none(), "there is more than one page");
-        // The access policy comes with the first network and stays.
+        // Skip the access policy, which is created with the first network and never deleted.
         page.records
             .into_iter()
             .filter(|record| record.key != keys::ACCESS)
@@ -55,15 +56,15 @@ fn author(is_operator: bool) -> Author {
     Author { name: "ada".to_owned(), is_operator }
 }
 
-/// What an operator makes in a project.
-async fn edit<C: Change>(editor: &Editor, project: &str, change: &C) -> Result<C::Made, EditError> {
+/// Commits a change as an operator and returns its output.
+async fn edit<C: Change>(editor: &Editor, project: &str, change: &C) -> Result<C::Output, EditError> {
     Ok(editor.edit(project, &author(true), change).await?.0)
 }
 
-/// Why a change is refused.
-async fn refusal<C: Change>(editor: &Editor, project: &str, change: &C) -> String {
+/// Asserts that a change fails, and returns the error message.
+async fn edit_error<C: Change>(editor: &Editor, project: &str, change: &C) -> String {
     match editor.edit(project, &author(true), change).await {
-        Ok(_) => panic!("it was not refused"),
+        Ok(_) => panic!("the change unexpectedly succeeded"),
         Err(error) => error.to_string(),
     }
 }
@@ -72,7 +73,7 @@ fn subnet(cidr: &str) -> SubnetSpec {
     SubnetSpec { cidr: cidr.to_owned(), ..SubnetSpec::default() }
 }
 
-/// A network with these subnets.
+/// Creates a network with these subnets.
 async fn network(
     editor: &Editor,
     project: &str,
@@ -80,11 +81,11 @@ async fn network(
     cidrs: &[&str],
 ) -> (Uuid, Vec<(Uuid, SubnetRecord)>) {
     let subnets: Vec<SubnetSpec> = cidrs.iter().map(|cidr| subnet(cidr)).collect();
-    let (id, _, made) = edit(editor, project, &CreateNetwork { spec, subnets: &subnets }).await.unwrap();
-    (id, made)
+    let (id, _, created) = edit(editor, project, &CreateNetwork { spec, subnets: &subnets }).await.unwrap();
+    (id, created)
 }
 
-/// A port of which nothing is said but its network.
+/// Creates a port with default settings.
 async fn port(editor: &Editor, project: &str, network: Uuid) -> Result<(Uuid, PortRecord), EditError> {
     edit(editor, project, &CreatePort { network, spec: &PortSpec::default(), binding: None }).await
 }

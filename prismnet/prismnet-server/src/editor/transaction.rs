@@ -12,168 +12,171 @@ use crate::{
     quota::QuotaUsage,
 };
 
-/// The security group of ports for which none is named. Each project has one at most.
-pub(super) const USUAL_GROUP: &str = "default";
+/// The name of the security group for ports that specify none. It is unique within a project.
+pub(super) const DEFAULT_GROUP: &str = "default";
 
-/// A commit that changes what a project has.
+/// An optimistic transaction on one project's resources.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a, 's> {
-    /// The commit itself.
+    /// The underlying store transaction.
     pub(super) records: &'a mut photon_records::Transaction<'s>,
     pub(super) project: &'a str,
     pub(super) author: &'a Author,
-    pub(super) known: &'a AddressCache,
+    pub(super) address_cache: &'a AddressCache,
     /// See [`Editor::as_neutron`].
-    pub(super) is_neutrons: bool,
-    /// An operator has the router of a single node share that node's address.
+    pub(super) has_neutron_semantics: bool,
+    /// Set while an operator gives a router the node's own address in a single-node cloud.
     pub(super) may_share_node_address: bool,
     /// False while the default budgets wait for all nodes to be upgraded.
     pub(super) has_default_budgets: bool,
-    /// What the project has after the change.
-    pub(super) held: QuotaUsage,
-    /// What it has before, and the version of that.
-    before: (Version, QuotaUsage),
-    /// The change is right only for as long as nothing comes to the project and nothing goes.
-    depends_on_held: bool,
+    /// The project's usage and quotas, including this change.
+    pub(super) usage: QuotaUsage,
+    /// The project's record as it was read, with its version.
+    stored_usage: (Version, QuotaUsage),
+    /// Whether the commit requires the project's record to be unchanged.
+    guards_usage: bool,
 }
 
 impl<'a, 's> Transaction<'a, 's> {
-    /// The project's record is read first, with what the change [wants](super::Change::wants): while it stays as it is, so does what there is in the
-    /// project.
+    /// Reads the project's record first, together with the change's [prefetched
+    /// keys](super::Change::prefetch_keys). While that record is unchanged, no resource is created or deleted
+    /// in the project.
     pub(super) async fn new(
         editor: &'a Editor,
         (project, author): (&'a str, &'a Author),
         records: &'a mut photon_records::Transaction<'s>,
     ) -> Result<Self, EditError> {
-        let before: (Version, QuotaUsage) = records.read(&keys::project(project)).await?.unwrap_or_default();
+        let stored_usage: (Version, QuotaUsage) =
+            records.read(&keys::project(project)).await?.unwrap_or_default();
         Ok(Self {
             records,
             project,
             author,
-            known: &editor.known,
-            is_neutrons: editor.is_neutrons,
+            address_cache: &editor.address_cache,
+            has_neutron_semantics: editor.has_neutron_semantics,
             may_share_node_address: false,
-            has_default_budgets: editor.metadata.is_active(&before.1),
-            held: before.1.clone(),
-            before,
-            depends_on_held: false,
+            has_default_budgets: editor.metadata.is_active(&stored_usage.1),
+            usage: stored_usage.1.clone(),
+            stored_usage,
+            guards_usage: false,
         })
     }
 
-    /// Puts the project's record into the commit, if that has to have it.
+    /// Writes the project's record if it changed, or guards it if the change depends on it.
     pub(super) fn finish(self) -> Result<(), EditError> {
-        let (key, (version, before)) = (keys::project(self.project), self.before);
-        if self.held != before {
-            self.records.replace(key, version, &self.held)?;
-        } else if self.depends_on_held {
-            self.records.keep(key, version);
+        let key = keys::project(self.project);
+        let (version, stored_usage) = self.stored_usage;
+        if self.usage != stored_usage {
+            self.records.replace(key, version, &self.usage)?;
+        } else if self.guards_usage {
+            self.records.require_unchanged(key, version);
         }
         Ok(())
     }
 
-    /// Something of the project, but for rules.
+    /// Reads one of the project's resources, other than a rule.
     pub(super) async fn object<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
     ) -> Result<(Version, E), EditError> {
-        let found = self.records.read(&keys::object(kind, self.project, id)).await?;
-        found.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
+        let stored = self.records.read(&keys::object(kind, self.project, id)).await?;
+        stored.ok_or_else(|| EditError::Missing { kind, name_or_id: id.to_string() })
     }
 
-    /// The same, at the version that is expected; 0: whichever it has.
-    pub(super) async fn expected<E: Entity>(
+    /// Like [`Self::object`], but fails unless the version is `expected`. 0 accepts any version.
+    pub(super) async fn object_at_version<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
         expected: Version,
     ) -> Result<(Version, E), EditError> {
-        let (found, record) = self.object(kind, id).await?;
-        match expected == Version::ABSENT || expected == found {
-            true => Ok((found, record)),
-            false => Err(EditError::Changed { expected, found }),
+        let (version, record) = self.object(kind, id).await?;
+        match expected == Version::ABSENT || expected == version {
+            true => Ok((version, record)),
+            false => Err(EditError::VersionMismatch { expected, found: version }),
         }
     }
 
-    /// A network of the project, or one of another project that is open to it.
+    /// Reads one of the project's networks, or another project's if it passes `is_accessible`.
     pub(super) async fn network(
         &mut self,
         id: Uuid,
-        is_open: fn(&NetworkRecord) -> bool,
+        is_accessible: fn(&NetworkRecord) -> bool,
     ) -> Result<Stored<NetworkRecord>, EditError> {
-        let missing = || EditError::Missing { kind: Kind::Network, named: id.to_string() };
+        let missing = || EditError::Missing { kind: Kind::Network, name_or_id: id.to_string() };
         if let Some((version, record)) =
             self.records.read(&keys::object(Kind::Network, self.project, id)).await?
         {
             return Ok(Stored { project: self.project.to_owned(), id, version, record });
         }
-        let home = read::home(self.records.store(), id).await?.ok_or_else(missing)?;
-        let found: Option<(Version, NetworkRecord)> =
-            self.records.read(&keys::object(Kind::Network, &home, id)).await?;
-        let (version, record) = found.filter(|(_, record)| is_open(record)).ok_or_else(missing)?;
-        Ok(Stored { project: home, id, version, record })
+        let owner = read::owning_project(self.records.store(), id).await?.ok_or_else(missing)?;
+        let stored: Option<(Version, NetworkRecord)> =
+            self.records.read(&keys::object(Kind::Network, &owner, id)).await?;
+        let (version, record) = stored.filter(|(_, record)| is_accessible(record)).ok_or_else(missing)?;
+        Ok(Stored { project: owner, id, version, record })
     }
 
-    /// The id of something of the project, or of an open network, that is given by id or name.
-    pub(super) async fn id(&self, kind: Kind, named: &str) -> Result<Uuid, EditError> {
-        if let Ok(id) = named.parse() {
+    /// Resolves an ID or name in the project. Network names also match shared and external networks.
+    pub(super) async fn resolve_id(&self, kind: Kind, name_or_id: &str) -> Result<Uuid, EditError> {
+        if let Ok(id) = name_or_id.parse() {
             return Ok(id);
         }
-        let ids = self.records.named(&keys::name(kind, self.project, named)).await?;
-        read::only(self.records.store(), (kind, named), ids).await
+        let ids = self.records.named(&keys::name(kind, self.project, name_or_id)).await?;
+        read::unique_match(self.records.store(), (kind, name_or_id), ids).await
     }
 
-    /// Adds something but a rule to the project. It is found by its id alone then.
+    /// Creates a resource other than a rule, with the index entry that maps its ID to the project.
     pub(super) fn add<E: Entity>(&mut self, kind: Kind, id: Uuid, record: &E) -> Result<(), EditError> {
         self.records.create(keys::object(kind, self.project, id), record)?;
         let owner = OwnerRecord { project: self.project.to_owned(), id };
-        Ok(self.records.put_along(keys::home(id), &owner)?)
+        Ok(self.records.put_unchecked(keys::home(id), &owner)?)
     }
 
-    /// Takes it away from the project, as it was read.
+    /// Deletes a resource and its index entry, provided that it still has `version`.
     pub(super) fn remove(&mut self, kind: Kind, id: Uuid, version: Version) {
         self.records.delete(keys::object(kind, self.project, id), version);
-        self.records.delete_along(keys::home(id));
+        self.records.delete_unchecked(keys::home(id));
     }
 
-    /// What was read stays as it is, or the change is decided again.
-    pub(super) fn keep<E>(&mut self, kind: Kind, found: &Stored<E>) {
-        let key = keys::object(kind, &found.project, found.id);
-        if !self.records.keeps(&key) {
-            self.records.keep(key, found.version);
+    /// Makes the commit conditional on a resource being unchanged.
+    pub(super) fn guard<E>(&mut self, kind: Kind, stored: &Stored<E>) {
+        let key = keys::object(kind, &stored.project, stored.id);
+        if !self.records.has_version_check(&key) {
+            self.records.require_unchanged(key, stored.version);
         }
     }
 
-    /// The same for something of the project.
-    pub(super) fn keep_own(&mut self, kind: Kind, id: Uuid, version: Version) {
-        self.keep(kind, &Stored { project: self.project.to_owned(), id, version, record: () });
+    /// Like [`Self::keep`], for one of the project's own resources.
+    pub(super) fn guard_own(&mut self, kind: Kind, id: Uuid, version: Version) {
+        self.guard(kind, &Stored { project: self.project.to_owned(), id, version, record: () });
     }
 
-    /// Raises the revision of something whose rules or subnets change, as Neutron's clients expect.
+    /// Bumps a resource's revision when its rules or subnets change, as Neutron's clients expect.
     pub(super) async fn touch<E: Entity>(&mut self, kind: Kind, id: Uuid) -> Result<(), EditError> {
-        if self.is_neutrons {
+        if self.has_neutron_semantics {
             let (version, record): (_, E) = self.object(kind, id).await?;
             self.records.replace(keys::object(kind, self.project, id), version, &record)?;
         }
         Ok(())
     }
 
-    /// If anything comes to the project or goes meanwhile, the change is decided again.
-    pub(super) fn depend_on_held(&mut self) {
-        self.depends_on_held = true;
+    /// Makes the commit conflict with any concurrent creation or deletion in the project.
+    pub(super) fn guard_usage(&mut self) {
+        self.guards_usage = true;
     }
 
-    /// For a record that is new.
+    /// Returns the timestamps and author for a new record.
     pub(super) fn stamp(&self) -> Stamp {
         Stamp::now(&self.author.name)
     }
 
-    /// For a record that is changed.
+    /// Returns the timestamps and author for an updated record.
     pub(super) fn restamp(&self, before: &Stamp) -> Stamp {
         Stamp { created_unix_ms: before.created_unix_ms, ..self.stamp() }
     }
 
-    /// Gives something another name; it had none before it was there, and has none when it is gone.
+    /// Updates the name index. `from` is empty on creation, and `to` is empty on deletion.
     pub(super) async fn rename(
         &mut self,
         kind: Kind,
@@ -183,7 +186,8 @@ impl<'a, 's> Transaction<'a, 's> {
     ) -> Result<(), EditError> {
         let is_taken =
             self.records.rename(id, (from, to), |name| keys::name(kind, self.project, name)).await?;
-        if is_taken && !(self.is_neutrons && (kind, to) != (Kind::Group, USUAL_GROUP)) {
+        let allows_duplicates = self.has_neutron_semantics && (kind, to) != (Kind::Group, DEFAULT_GROUP);
+        if is_taken && !allows_duplicates {
             return Err(EditError::Exists { kind, name: to.to_owned() });
         }
         Ok(())

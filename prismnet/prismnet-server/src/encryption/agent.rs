@@ -25,7 +25,7 @@ use crate::{
     plan::Plan,
 };
 
-/// Outside changes to the interface, routes and rules are repaired at this interval.
+/// External changes to the interface, routes and rules are repaired at this interval.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval while a new peer's handshake is expected.
 const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(250);
@@ -57,8 +57,8 @@ pub(crate) fn start(
     plans: watch::Receiver<Arc<Plan>>,
     context: &Context,
 ) -> Result<Barrier, StartError> {
-    let name = config.machine()?;
-    let address = config.reached_at();
+    let name = config.node_name()?;
+    let address = config.tunnel_address();
     let (barrier, receiver) = watch::channel(false);
     let agent = Agent {
         node: Node::new(&name, address, config.vxlan_port.unwrap_or(VXLAN_PORT), data_dir),
@@ -98,7 +98,7 @@ impl Agent {
         draining.run_until_cancelled(Box::pin(self.reconcile())).await;
         self.barrier.closed().await;
         // The tunnel stays for as long as the data path does.
-        if !takeover.is_followed()
+        if !takeover.is_superseded()
             && if_nametoindex(OVERLAY).is_err()
             && let Err(error) = self.node.remove().await
         {
@@ -187,7 +187,7 @@ impl Agent {
         let show = "photon net encryption show";
         if let Some(error) = &self.error {
             self.notice.warn(format!("encryption fails on {}: {error}", self.name), show);
-        } else if config.mode != Mode::On && !self.plans.borrow().machines.is_empty() {
+        } else if config.mode != Mode::On && !self.plans.borrow().peers.is_empty() {
             let problem = "guest traffic between nodes is not encrypted, so the LAN must be trusted";
             self.notice.warn(problem, "photon net encryption on");
         } else if is_overdue && let Some(peer) = self.missing_peer(config) {

@@ -36,7 +36,7 @@ pub(super) async fn run_with_input(program: &str, arguments: &str, input: &str) 
     if output.status.success() {
         return Ok(stdout.into_owned());
     }
-    // wireguard-go logs to stdout. That of `wg` may contain the private key.
+    // wireguard-go logs to stdout. The stdout of `wg` may contain the private key.
     let log = if program == "wireguard-go" { stdout } else { String::from_utf8_lossy(&output.stderr) };
     let message: String = log.lines().next().unwrap_or("failed").chars().take(MESSAGE_CHARS_MAX).collect();
     Err(io::Error::other(format!("{program}: {message}")))

@@ -77,12 +77,12 @@ impl Files {
 }
 
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let written = block_in_place(|| {
+    let result = block_in_place(|| {
         let file = WholeFile::create(path)?;
         file.file()?.write_all(bytes)?;
         file.finish()
     });
-    written.map_err(|error| with_path(path, &error))
+    result.map_err(|error| with_path(path, &error))
 }
 
 fn with_path(path: &Path, error: &io::Error) -> io::Error {

@@ -1,4 +1,4 @@
-//! Applies a configuration to this node, in an order in which no failure allows plain VXLAN.
+//! Applies a configuration to this node. The steps are ordered so that no failure lets plain VXLAN through.
 
 use std::{io, net::IpAddr, path::Path};
 

@@ -15,8 +15,8 @@ pub(super) const SETTING: &str = "/prismnet/encryption/setting";
 const NODES: &str = "/prismnet/encryption/nodes/";
 /// Within FiberLB's reserved ports, so that no tenant's listener can take it.
 pub(super) const DEFAULT_PORT: u16 = 7789;
-/// The most nodes that one message names.
-const NAMED_MAX: usize = 5;
+/// The maximum number of nodes listed in one message.
+const LISTED_NODES_MAX: usize = 5;
 const NO_REPORT: &str = "has not applied the setting; its PrismNET may be down or outdated";
 
 /// Node addresses by public key.
@@ -154,7 +154,7 @@ impl Cluster {
             .iter()
             .filter(|(name, (_, peer))| *name != node && !report.connected.contains(&peer.public_key))
             .map(|(name, _)| name.as_str())
-            .take(NAMED_MAX)
+            .take(LISTED_NODES_MAX)
             .collect();
         let port = self.setting.port;
         (!unreachable.is_empty())
@@ -173,7 +173,7 @@ impl Cluster {
             .iter()
             .filter(|node| !any_failed || has_failed(node))
             .filter_map(|node| Some(format!("{node}: {}", self.problem(node)?)))
-            .take(NAMED_MAX)
+            .take(LISTED_NODES_MAX)
             .collect();
         let Setting { port, generation, .. } = self.setting;
         if problems.is_empty() {

@@ -56,7 +56,7 @@ impl Routing {
     }
 
     pub(super) async fn remove(&self) -> io::Result<()> {
-        // A program that is missing has added nothing.
+        // If a tool is not installed, it cannot have added anything to remove.
         let missing = "is not installed";
         let delete = format!("add table {FILTER_TABLE}; delete table {FILTER_TABLE}");
         tolerate(run("nft", &delete).await, missing)?;
@@ -98,8 +98,8 @@ impl Routing {
     }
 
     async fn add_rule(&self, selector: &str) -> io::Result<()> {
-        let added = self.ip(&format!("rule add priority {RULE_PRIORITY} ipproto 17 {selector}")).await;
-        tolerate(added, "File exists")
+        let result = self.ip(&format!("rule add priority {RULE_PRIORITY} ipproto 17 {selector}")).await;
+        tolerate(result, "File exists")
     }
 
     async fn ip(&self, command: &str) -> io::Result<String> {

@@ -1,4 +1,4 @@
-//! The files in which flows are written down: one behind the other, each named by when it was begun. They are bounded in size and age.
+//! The flow log's rotating files, each named after its creation time. They are bounded in size and age.
 
 use std::{
     collections::BTreeMap,
@@ -11,38 +11,37 @@ use std::{
 
 use super::Line;
 
-/// Of one file.
 const FILE_BYTES_MAX: u64 = 16 << 20;
-/// Of all of them, but for the one that is written.
-const FILES_BYTES_MAX: u64 = 240 << 20;
+/// The maximum total size of all files except the current one.
+const TOTAL_BYTES_MAX: u64 = 240 << 20;
 /// A week.
 const AGE_MS_MAX: u64 = 7 * 24 * 3_600 * 1_000;
-/// So much is read at a time at most, and so many lines are told.
+/// The limits on bytes scanned and on lines returned by one read.
 const READ_BYTES_MAX: u64 = 8 << 20;
 const LINES_MAX: usize = 1_000;
 const EXTENSION: &str = "jsonl";
 
-/// Where somebody has stopped reading: a file, and how much of it they have read.
+/// A read cursor: a file's creation time and a byte offset in it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Position {
     file: u64,
     offset: u64,
 }
 
-/// Some lines, and where the next ones are.
+/// A batch of lines and the position from which to continue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Page {
     pub(crate) lines: Vec<Line>,
     pub(crate) position: Position,
-    /// There were no more at the moment.
+    /// Whether the read reached the current end of the log.
     pub(crate) is_last: bool,
 }
 
 /// Appends to the files.
 #[derive(Debug)]
 pub(super) struct Writer {
-    folder: PathBuf,
-    /// The last one, and how large it is.
+    dir: PathBuf,
+    /// The current file and its size.
     file: Option<(File, u64)>,
 }
 
@@ -63,88 +62,90 @@ impl FromStr for Position {
 }
 
 impl Writer {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        Self { folder, file: None }
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, file: None }
     }
 
-    /// Appends whole lines.
-    ///
-    /// # Errors
-    /// The disk does not take them. Some of them may be there all the same.
+    /// Appends complete lines. After an error, some of them may have been written.
     pub(super) fn append(&mut self, lines: &str, unix_ms: u64) -> io::Result<()> {
         let bytes = u64::try_from(lines.len()).unwrap_or(u64::MAX);
-        // After an error, the last line may be cut off. It stays the last one of its file.
-        let last = self.file.take().filter(|(_, size)| size + bytes <= FILE_BYTES_MAX);
-        let (mut file, size) = match last {
-            Some(last) => last,
-            None => self.begin(unix_ms)?,
+        // A failed write may leave a partial line, so the file is dropped and the next write starts a new
+        // one.
+        let current = self.file.take().filter(|(_, size)| size + bytes <= FILE_BYTES_MAX);
+        let (mut file, size) = match current {
+            Some(current) => current,
+            None => self.rotate(unix_ms)?,
         };
         file.write_all(lines.as_bytes())?;
         self.file = Some((file, size + bytes));
         Ok(())
     }
 
-    /// Begins a file, and removes those that are too old or too much.
-    fn begin(&self, unix_ms: u64) -> io::Result<(File, u64)> {
-        fs::create_dir_all(&self.folder)?;
-        let mut total = 0;
-        for (file, path) in files(&self.folder)?.into_iter().rev() {
-            total += fs::metadata(&path)?.len();
-            if total > FILES_BYTES_MAX || file + AGE_MS_MAX < unix_ms {
+    /// Deletes files beyond the age or size limit, and starts a new one.
+    fn rotate(&self, unix_ms: u64) -> io::Result<(File, u64)> {
+        fs::create_dir_all(&self.dir)?;
+        let mut total_bytes = 0;
+        for (created_unix_ms, path) in list_files(&self.dir)?.into_iter().rev() {
+            total_bytes += fs::metadata(&path)?.len();
+            if total_bytes > TOTAL_BYTES_MAX || created_unix_ms + AGE_MS_MAX < unix_ms {
                 fs::remove_file(path)?;
             }
         }
-        let path = self.folder.join(format!("{unix_ms}.{EXTENSION}"));
+        let path = self.dir.join(format!("{unix_ms}.{EXTENSION}"));
         let file = OpenOptions::new().append(true).create(true).open(path)?;
         let size = file.metadata()?.len();
         Ok((file, size))
     }
 }
 
-/// All files, by when they were begun.
-fn files(folder: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
-    let entries = match fs::read_dir(folder) {
+/// Lists the log files by creation time.
+fn list_files(dir: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(BTreeMap::new()),
         entries => entries?,
     };
     let mut files = BTreeMap::new();
     for entry in entries {
         let path = entry?.path();
-        let is_ours = path.extension().is_some_and(|extension| extension == EXTENSION);
-        let begun = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
-        files.extend(begun.filter(|_| is_ours).map(|begun| (begun, path)));
+        let is_log = path.extension().is_some_and(|extension| extension == EXTENSION);
+        let created_unix_ms =
+            path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
+        files.extend(created_unix_ms.filter(|_| is_log).map(|created_unix_ms| (created_unix_ms, path)));
     }
     Ok(files)
 }
 
-/// Lines from a position on, or from a time on if there is none. One that is still being written, or that nobody can read, is left out.
+/// Reads one page of lines, starting at `from` or else at `since_unix_ms`. Omits incomplete and malformed
+/// lines.
 pub(super) fn read(
-    folder: &Path,
+    dir: &Path,
     from: Option<Position>,
     since_unix_ms: u64,
-    is_wanted: impl Fn(&Line) -> bool,
+    filter: impl Fn(&Line) -> bool,
 ) -> io::Result<Page> {
-    let files = files(folder)?;
-    let first = || files.range(..=since_unix_ms).next_back().or_else(|| files.first_key_value());
-    let begin = || Position { file: first().map_or(0, |(file, _)| *file), offset: 0 };
-    let (mut position, mut lines, mut bytes) = (from.unwrap_or_else(begin), Vec::new(), 0);
+    let files = list_files(dir)?;
+    let first_file = || files.range(..=since_unix_ms).next_back().or_else(|| files.first_key_value());
+    let start = || Position { file: first_file().map_or(0, |(file, _)| *file), offset: 0 };
+    let mut position = from.unwrap_or_else(start);
+    let mut lines = Vec::new();
+    let mut bytes = 0;
     for (file, path) in files.range(position.file..) {
         if *file != position.file {
             position = Position { file: *file, offset: 0 };
         }
         let mut reader = match File::open(path) {
-            // It was too old.
+            // The file was just deleted by rotation.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             file => BufReader::new(file?),
         };
         reader.seek(SeekFrom::Start(position.offset))?;
         let mut text = Vec::new();
         while reader.read_until(b'\n', &mut text)? > 0 && text.ends_with(b"\n") {
-            let read = u64::try_from(text.len()).unwrap_or(u64::MAX);
-            position.offset += read;
-            bytes += read;
+            let line_bytes = u64::try_from(text.len()).unwrap_or(u64::MAX);
+            position.offset += line_bytes;
+            bytes += line_bytes;
             let line = serde_json::from_slice::<Line>(&text).ok();
-            lines.extend(line.filter(|line| line.unix_ms >= since_unix_ms && is_wanted(line)));
+            lines.extend(line.filter(|line| line.unix_ms >= since_unix_ms && filter(line)));
             text.clear();
             if lines.len() >= LINES_MAX || bytes >= READ_BYTES_MAX {
                 return Ok(Page { lines, position, is_last: false });
@@ -162,57 +163,58 @@ mod tests {
     use super::*;
     use crate::flows::{EventKind, line::tests::line};
 
-    fn text(lines: &[Line]) -> String {
+    fn to_jsonl(lines: &[Line]) -> String {
         lines.iter().map(|line| serde_json::to_string(line).unwrap() + "\n").collect()
     }
 
     #[test]
-    fn reader_goes_on_where_it_has_stopped() {
-        let folder = TempDir::new().unwrap();
-        let path = folder.path().join("flows");
-        let nothing = read(&path, None, 0, |_| true).unwrap();
-        assert!(nothing.is_last && nothing.lines.is_empty());
+    fn read_resumes_from_position() {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().join("flows");
+        let empty = read(&path, None, 0, |_| true).unwrap();
+        assert!(empty.is_last && empty.lines.is_empty());
         let lines: Vec<Line> = (0..2_500).map(|unix_ms| line(Event::Began, unix_ms)).collect();
         let mut writer = Writer::new(path.clone());
-        writer.append(&text(&lines[..2_000]), 1).unwrap();
-        // Another process begins another file.
-        Writer::new(path.clone()).append(&text(&lines[2_000..]), 2).unwrap();
-        let (mut found, mut position) = (Vec::new(), None);
+        writer.append(&to_jsonl(&lines[..2_000]), 1).unwrap();
+        // A new process starts a new file.
+        Writer::new(path.clone()).append(&to_jsonl(&lines[2_000..]), 2).unwrap();
+        let mut collected = Vec::new();
+        let mut position = None;
         loop {
             let page = read(&path, position, 0, |_| true).unwrap();
-            found.extend(page.lines);
+            collected.extend(page.lines);
             position = Some(page.position.to_string().parse().unwrap());
             if page.is_last {
                 break;
             }
         }
-        assert_eq!(found, lines);
-        let more = [line(Event::Ended, 3_000)];
-        let half = text(&more);
-        let (begin, end) = half.split_at(20);
+        assert_eq!(collected, lines);
+        let appended = [line(Event::Ended, 3_000)];
+        let encoded = to_jsonl(&appended);
+        let (head, tail) = encoded.split_at(20);
         let mut last = OpenOptions::new().append(true).open(path.join("2.jsonl")).unwrap();
-        last.write_all(begin.as_bytes()).unwrap();
+        last.write_all(head.as_bytes()).unwrap();
         assert!(read(&path, position, 0, |_| true).unwrap().lines.is_empty());
-        last.write_all(end.as_bytes()).unwrap();
-        assert_eq!(read(&path, position, 0, |_| true).unwrap().lines, more);
+        last.write_all(tail.as_bytes()).unwrap();
+        assert_eq!(read(&path, position, 0, |_| true).unwrap().lines, appended);
         let since = read(&path, None, 2_499, |line| line.event == EventKind::Began).unwrap();
         assert_eq!(since.lines, lines[2_499..]);
     }
 
     #[test]
-    fn old_files_go() {
-        let folder = TempDir::new().unwrap();
-        let path = folder.path().to_owned();
-        let lines = text(&[line(Event::Began, 1)]);
+    fn rotation_enforces_age_and_size_limits() {
+        let dir = TempDir::new().unwrap();
+        let path = dir.path().to_owned();
+        let lines = to_jsonl(&[line(Event::Began, 1)]);
         for unix_ms in [1, 2, AGE_MS_MAX + 2] {
             Writer::new(path.clone()).append(&lines, unix_ms).unwrap();
         }
-        assert_eq!(files(&path).unwrap().into_keys().collect::<Vec<_>>(), [2, AGE_MS_MAX + 2]);
+        assert_eq!(list_files(&path).unwrap().into_keys().collect::<Vec<_>>(), [2, AGE_MS_MAX + 2]);
         for count in 0..20 {
             let large = File::create(path.join(format!("{}.jsonl", AGE_MS_MAX + 3 + count))).unwrap();
             large.set_len(FILE_BYTES_MAX).unwrap();
         }
         Writer::new(path.clone()).append(&lines, AGE_MS_MAX + 100).unwrap();
-        assert_eq!(files(&path).unwrap().len(), 16);
+        assert_eq!(list_files(&path).unwrap().len(), 16);
     }
 }

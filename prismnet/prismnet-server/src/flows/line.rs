@@ -1,4 +1,4 @@
-//! A line of the files. A name that is written here is read for ever.
+//! The format of a flow log line. Field names are stable and must never change.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -7,36 +7,36 @@ use prismnet_fabric::REASONS;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// What has happened to a flow, as a port sees it.
+/// A flow event, from one port's point of view.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Line {
-    /// Of an end, when the last packet came.
+    /// The event's time. For `Ended`, the time of the last packet.
     pub(crate) unix_ms: u64,
     pub(crate) event: EventKind,
-    /// Tells flows between the same ends apart. A flow has the same at its beginning and at its end.
+    /// An ID shared by a flow's start and end records, unique among flows between the same endpoints.
     pub(crate) flow: String,
     pub(crate) began_unix_ms: u64,
     pub(crate) project: String,
     pub(crate) network: Uuid,
     pub(crate) port: Uuid,
-    /// The port has begun it, or has sent what was refused.
+    /// Whether the port initiated the flow or sent the denied packet.
     pub(crate) is_sent: bool,
-    /// A number of IANA's. It is absent with the other end, if refusals of many kinds are counted together.
+    /// The IANA protocol number. Absent, like `remote`, if the record aggregates different kinds of denials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) protocol: Option<u8>,
-    /// The port's address, and its port there. Of a ping, one end has its identifier, and the other one its type and code.
+    /// The local endpoint. For a ping, one port field holds the identifier and the other the type and code.
     pub(crate) local: IpAddr,
     pub(crate) local_port: u16,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) remote: Option<IpAddr>,
     pub(crate) remote_port: u16,
-    /// The rule that allows it. It is absent where none was asked.
+    /// The rule that allowed the flow. Absent if no rule was evaluated or the rule was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rule: Option<Uuid>,
-    /// Why packets were refused, as metrics have it.
+    /// The drop reason, named as in metrics.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
-    /// By the port, until then.
+    /// The port's totals for this flow so far.
     pub(crate) sent_packets: u64,
     pub(crate) sent_bytes: u64,
     pub(crate) received_packets: u64,
@@ -51,7 +51,7 @@ pub(crate) enum EventKind {
     Refused,
 }
 
-/// Whose port it is.
+/// The port that a record belongs to, with its project and network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Owner {
     pub(super) project: String,
@@ -60,19 +60,21 @@ pub(super) struct Owner {
 }
 
 impl Line {
-    /// What the program has noted. `started`: when the machine's monotonic clock was 0, since 1970.
-    pub(super) fn new(record: &Record, owner: Owner, rule: Option<Uuid>, started: Duration) -> Self {
+    /// Converts a kernel record. `boot_time` is the Unix time at which the monotonic clock was 0.
+    pub(super) fn new(record: &Record, owner: Owner, rule: Option<Uuid>, boot_time: Duration) -> Self {
         let (event, reason) = match record.event {
             Event::Began => (EventKind::Began, None),
             Event::Ended => (EventKind::Ended, None),
             Event::Refused(reason) => {
-                let known = REASONS.iter().find(|(known, _)| *known == reason);
-                (EventKind::Refused, known.map(|(_, name)| (*name).to_owned()))
+                let entry = REASONS.iter().find(|(entry, _)| *entry == reason);
+                (EventKind::Refused, entry.map(|(_, name)| (*name).to_owned()))
             }
         };
-        let unix_ms = |at: Duration| u64::try_from((started + at).as_millis()).unwrap_or(u64::MAX);
+        let unix_ms =
+            |monotonic: Duration| u64::try_from((boot_time + monotonic).as_millis()).unwrap_or(u64::MAX);
         let Owner { project, network, port } = owner;
-        let ((local, local_port), (remote, remote_port)) = (record.local, record.remote);
+        let (local, local_port) = record.local;
+        let (remote, remote_port) = record.remote;
         Self {
             unix_ms: unix_ms(record.at),
             event,
@@ -104,7 +106,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Something that has happened so many milliseconds after 1970.
+    /// Returns a sample line for an event at `unix_ms`.
     pub(in crate::flows) fn line(event: Event, unix_ms: u64) -> Line {
         let record = Record {
             event,
@@ -119,16 +121,17 @@ pub(super) mod tests {
             sent: Traffic { packets: 2, bytes: 80 },
             received: Traffic::default(),
         };
-        let (project, nil) = ("default".to_owned(), Uuid::nil());
+        let project = "default".to_owned();
+        let nil = Uuid::nil();
         Line::new(&record, Owner { project, network: nil, port: nil }, Some(nil), Duration::ZERO)
     }
 
     #[test]
-    fn lines_are_written_as_they_were_at_first() {
+    fn json_format_is_stable() {
         let nil = Uuid::nil();
         let common =
             format!(r#""project":"default","network":"{nil}","port":"{nil}","is_sent":true,"protocol":6"#);
-        let ends = r#""local":"10.0.0.5","local_port":5000,"remote":"10.0.0.6","remote_port":443"#;
+        let endpoints = r#""local":"10.0.0.5","local_port":5000,"remote":"10.0.0.6","remote_port":443"#;
         let traffic = r#""sent_packets":2,"sent_bytes":80,"received_packets":0,"received_bytes":0"#;
         for (event, name, reason) in [
             (Event::Began, "began", ""),
@@ -137,7 +140,7 @@ pub(super) mod tests {
             let line = line(event, 7);
             let text = serde_json::to_string(&line).unwrap();
             let head = format!(r#"{{"unix_ms":7,"event":"{name}","flow":"f4240","began_unix_ms":1"#);
-            assert_eq!(text, format!(r#"{head},{common},{ends},"rule":"{nil}",{reason}{traffic}}}"#));
+            assert_eq!(text, format!(r#"{head},{common},{endpoints},"rule":"{nil}",{reason}{traffic}}}"#));
             assert_eq!(serde_json::from_str::<Line>(&text).unwrap(), line);
         }
     }

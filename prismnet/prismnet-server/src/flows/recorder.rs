@@ -1,7 +1,7 @@
-//! Takes what the program has noted, and writes it down.
+//! Copies flow records from the kernel's ring buffer to the log files.
 //!
-//! That is the work of a thread of its own, so that no port waits for the disk. It ends before the next process begins, which goes on with the notes. What
-//! is not written yet is still in the kernel, also when the process is killed.
+//! A dedicated thread does this, so that disk I/O never delays port changes. The thread stops before a
+//! successor process starts reading. Unread records stay in the kernel, even if the process is killed.
 
 use std::{
     collections::HashMap,
@@ -23,162 +23,162 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{Archive, Line, files::Writer, line::Owner};
+use super::{FlowLog, Line, files::Writer, line::Owner};
 use crate::{
     plan::Plan,
     services::{Guest, GuestDirectory},
 };
 
-/// Between two looks at what is new.
-const EVERY: Duration = Duration::from_millis(200);
-/// So many are written at a time.
-const BATCH: usize = 4_096;
-/// How long a port is known that is gone. Its flows end later than it does.
-const KNOWN_FOR: Duration = Duration::from_secs(1_200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The maximum number of records per write.
+const BATCH_SIZE: usize = 4_096;
+/// How long to remember a removed port, because its flows expire after it is gone.
+const PORT_RETENTION: Duration = Duration::from_secs(1_200);
 
-/// Has flows written down for as long as it is there.
+/// Owns the writer thread, and stops it on drop.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    archive: Archive,
+    log: FlowLog,
     guests: watch::Receiver<Arc<GuestDirectory>>,
     plans: watch::Receiver<Arc<Plan>>,
-    /// Who ends the thread by being dropped, and the thread.
-    running: Option<(SyncSender<()>, JoinHandle<()>)>,
-    /// What the kernel has lost, as far as it is counted.
-    counted: u64,
+    /// The writer thread, with a sender that stops it when dropped.
+    worker: Option<(SyncSender<()>, JoinHandle<()>)>,
+    /// The last value seen of the kernel's counter of lost records.
+    kernel_lost: u64,
 }
 
-/// What the thread has.
-struct Scribe {
+/// The writer thread's state.
+struct FlowWriter {
     records: Records,
     guests: watch::Receiver<Arc<GuestDirectory>>,
     plans: watch::Receiver<Arc<Plan>>,
-    /// The guests at the last look.
-    book: Arc<GuestDirectory>,
-    /// Who is, or was, at an interface, and when that was so.
-    known: HashMap<u32, (Arc<Guest>, Instant)>,
+    /// The guest directory as of the last refresh.
+    directory: Arc<GuestDirectory>,
+    /// Current and recent guests by interface index, with the time each was last seen.
+    recent_guests: HashMap<u32, (Arc<Guest>, Instant)>,
     rules: HashMap<RuleNumber, Uuid>,
     writer: Writer,
     lost: Counter,
-    /// The log has said that the disk does not take any more.
+    /// Whether the current run of write errors has been logged.
     is_failing: bool,
 }
 
 impl Recorder {
     pub(crate) fn new(
-        archive: Archive,
+        log: FlowLog,
         guests: watch::Receiver<Arc<GuestDirectory>>,
         plans: watch::Receiver<Arc<Plan>>,
     ) -> Self {
-        Self { archive, guests, plans, running: None, counted: 0 }
+        Self { log, guests, plans, worker: None, kernel_lost: 0 }
     }
 
-    /// Begins to write down what the program notes.
-    pub(crate) fn begin(&mut self, kernel: &mut Kernel) {
+    /// Starts the writer thread, unless the ring buffer was already taken.
+    pub(crate) fn start(&mut self, kernel: &mut Kernel) {
         let records = match kernel.records() {
             Ok(Some(records)) => records,
             Ok(None) => return,
-            Err(error) => return unwritten(&chain(&error).to_string()),
+            Err(error) => return warn_write_failed(&chain(&error).to_string()),
         };
-        let scribe = Scribe {
+        let writer = FlowWriter {
             records,
             guests: self.guests.clone(),
             plans: self.plans.clone(),
-            book: Arc::default(),
-            known: HashMap::new(),
+            directory: Arc::default(),
+            recent_guests: HashMap::new(),
             rules: HashMap::new(),
-            writer: Writer::new(self.archive.folder.clone()),
-            lost: self.archive.lost.clone(),
+            writer: Writer::new(self.log.dir.clone()),
+            lost: self.log.lost.clone(),
             is_failing: false,
         };
-        let (stop, stopped) = sync_channel(0);
-        let began = thread::Builder::new().name("flows".to_owned()).spawn(move || scribe.run(&stopped));
-        match began {
-            Ok(thread) => self.running = Some((stop, thread)),
-            Err(error) => unwritten(&error.to_string()),
+        let (stop, stop_signal) = sync_channel(0);
+        let result = thread::Builder::new().name("flows".to_owned()).spawn(move || writer.run(&stop_signal));
+        match result {
+            Ok(thread) => self.worker = Some((stop, thread)),
+            Err(error) => warn_write_failed(&error.to_string()),
         }
     }
 
-    /// Counts what the kernel has lost in all.
-    pub(crate) fn count(&mut self, lost: u64) {
-        let more = lost.saturating_sub(mem::replace(&mut self.counted, lost));
-        self.archive.lost.inc_by(more);
+    /// Adds the increase of the kernel's cumulative `lost` counter to the metric.
+    pub(crate) fn update_lost(&mut self, lost: u64) {
+        let increase = lost.saturating_sub(mem::replace(&mut self.kernel_lost, lost));
+        self.log.lost.inc_by(increase);
     }
 }
 
 impl Drop for Recorder {
     fn drop(&mut self) {
-        if let Some((stop, thread)) = self.running.take() {
+        if let Some((stop, thread)) = self.worker.take() {
             drop(stop);
             drop(thread.join());
         }
     }
 }
 
-impl Scribe {
-    fn run(mut self, stopped: &Receiver<()>) {
-        while stopped.recv_timeout(EVERY) == Err(RecvTimeoutError::Timeout) {
-            self.work();
+impl FlowWriter {
+    fn run(mut self, stop_signal: &Receiver<()>) {
+        while stop_signal.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            self.drain();
         }
-        self.work();
+        self.drain();
     }
 
-    /// Writes down all that there is.
-    fn work(&mut self) {
-        self.meet();
-        if self.known.is_empty() {
-            // The process has just begun. What the kernel has noted meanwhile waits until it is known whose it is.
+    /// Writes all buffered records.
+    fn drain(&mut self) {
+        self.refresh_guests();
+        if self.recent_guests.is_empty() {
+            // At startup, leave the records in the kernel until their ports are known.
             return;
         }
         loop {
-            let records: Vec<Record> = iter::from_fn(|| self.records.read()).take(BATCH).collect();
+            let records: Vec<Record> = iter::from_fn(|| self.records.read()).take(BATCH_SIZE).collect();
             if records.is_empty() {
                 return;
             }
-            let started = started();
-            let lines = records.iter().filter_map(|record| self.line(record, started)).collect::<Vec<_>>();
+            let boot_time = monotonic_epoch();
+            let lines =
+                records.iter().filter_map(|record| self.build_line(record, boot_time)).collect::<Vec<_>>();
             let written = self.write(&lines);
             self.lost.inc_by(u64::try_from(records.len() - written).unwrap_or_default());
         }
     }
 
-    /// Learns who the guests are.
-    fn meet(&mut self) {
-        if !self.known.is_empty() && !self.guests.has_changed().unwrap_or(false) {
+    fn refresh_guests(&mut self) {
+        if !self.recent_guests.is_empty() && !self.guests.has_changed().unwrap_or(false) {
             return;
         }
         let now = Instant::now();
-        let seen = |(interface, guest): (u32, &Arc<Guest>)| (interface, (Arc::clone(guest), now));
-        let before = mem::replace(&mut self.book, Arc::clone(&self.guests.borrow_and_update()));
-        // They were there until now.
-        self.known.extend(before.all().map(seen));
-        self.known.retain(|_, (_, seen)| seen.elapsed() < KNOWN_FOR);
-        self.known.extend(self.book.all().map(seen));
+        let seen_now = |(interface, guest): (u32, &Arc<Guest>)| (interface, (Arc::clone(guest), now));
+        let previous = mem::replace(&mut self.directory, Arc::clone(&self.guests.borrow_and_update()));
+        // The previous directory's guests were present until now.
+        self.recent_guests.extend(previous.all().map(seen_now));
+        self.recent_guests.retain(|_, (_, last_seen)| last_seen.elapsed() < PORT_RETENTION);
+        self.recent_guests.extend(self.directory.all().map(seen_now));
     }
 
-    /// `None`: nobody knows the port any more.
-    fn line(&mut self, record: &Record, started: Duration) -> Option<Line> {
-        if !self.known.contains_key(&record.interface) {
-            // It has come a moment ago.
-            self.meet();
+    /// Returns `None` if the record's port is unknown.
+    fn build_line(&mut self, record: &Record, boot_time: Duration) -> Option<Line> {
+        if !self.recent_guests.contains_key(&record.interface) {
+            // The port may have just been attached.
+            self.refresh_guests();
         }
-        let guest = self.known.get(&record.interface).map(|(guest, _)| Arc::clone(guest))?;
-        let rule = record.rule.and_then(|number| self.rule(number, &guest));
-        let (project, network) = (guest.project.to_string(), guest.record.network);
-        Some(Line::new(record, Owner { project, network, port: guest.port }, rule, started))
+        let guest = self.recent_guests.get(&record.interface).map(|(guest, _)| Arc::clone(guest))?;
+        let rule = record.rule.and_then(|number| self.rule_id(number, &guest));
+        let project = guest.project.to_string();
+        let network = guest.record.network;
+        Some(Line::new(record, Owner { project, network, port: guest.port }, rule, boot_time))
     }
 
-    /// The id of a rule of a port's security groups.
-    fn rule(&mut self, number: RuleNumber, guest: &Guest) -> Option<Uuid> {
-        if let Some(known) = self.rules.get(&number) {
-            return Some(*known);
+    /// Maps a rule number to the rule's ID, searching the guest's security groups.
+    fn rule_id(&mut self, number: RuleNumber, guest: &Guest) -> Option<Uuid> {
+        if let Some(cached) = self.rules.get(&number) {
+            return Some(*cached);
         }
         let plan = Arc::clone(&self.plans.borrow());
         let groups = guest.record.groups.iter().filter_map(|id| plan.fabric.groups.get(id));
         let mut ids = groups.flat_map(|group| &group.rules).map(|rule| rule.id);
-        let found = ids.find(|id| id.as_u64_pair().1 == number)?;
-        self.rules.insert(number, found);
-        Some(found)
+        let rule_id = ids.find(|id| id.as_u64_pair().1 == number)?;
+        self.rules.insert(number, rule_id);
+        Some(rule_id)
     }
 
     /// Returns how many lines were written.
@@ -192,7 +192,7 @@ impl Scribe {
             }
             Err(error) => {
                 if !mem::replace(&mut self.is_failing, true) {
-                    unwritten(&error.to_string());
+                    warn_write_failed(&error.to_string());
                 }
                 0
             }
@@ -200,12 +200,12 @@ impl Scribe {
     }
 }
 
-/// When the machine's monotonic clock was 0, since 1970.
-fn started() -> Duration {
+/// Returns the Unix time at which the monotonic clock was 0.
+fn monotonic_epoch() -> Duration {
     let now = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from);
     Duration::from_millis(unix_ms()).saturating_sub(now.unwrap_or_default())
 }
 
-fn unwritten(error: &str) {
+fn warn_write_failed(error: &str) {
     tracing::warn!(error, "cannot write flow records; metrics count the lost ones");
 }

@@ -78,7 +78,8 @@ impl Entity for BalancersRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BudgetsRecord {
     pub(crate) limits: BTreeMap<String, u64>,
-    /// By subnet: the number of addresses that the project held before there was a budget, if that exceeds the default.
+    /// By subnet: the number of addresses that the project held before there was a budget, if that exceeds
+    /// the default.
     pub(crate) prior_addresses: BTreeMap<Uuid, u64>,
 }
 

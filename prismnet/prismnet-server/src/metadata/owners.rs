@@ -4,10 +4,10 @@
 pub(crate) const INTERFACE: &str = "network:router_interface";
 /// A router's port in an external network.
 pub(crate) const GATEWAY: &str = "network:router_gateway";
-/// The port by which the address of a floating IP is taken.
+/// The port that reserves a floating IP's address.
 pub(crate) const FLOATING_IP: &str = "network:floatingip";
 
 pub(crate) const ALL: [&str; 3] = [INTERFACE, GATEWAY, FLOATING_IP];
 
-/// The port of a load balancer's address, which is plugged in at every node.
+/// The port of a load balancer's address, which is attached on every node.
 pub(crate) const BALANCER: &str = "Octavia";

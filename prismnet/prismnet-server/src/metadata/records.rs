@@ -14,18 +14,18 @@ use uuid::Uuid;
 
 use super::isolation::Exposure;
 
-/// What networks do not work by, and clients want to find again.
+/// Client metadata that is stored and returned but has no effect on networking.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Notes {
+pub(crate) struct Annotations {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) tags: BTreeSet<String>,
-    /// Fields of Neutron's API that mean nothing here, by their names.
+    /// Neutron API fields that PrismNET does not interpret, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) others: BTreeMap<String, String>,
 }
 
-impl Notes {
+impl Annotations {
     pub(crate) fn is_empty(&self) -> bool {
         self.tags.is_empty() && self.others.is_empty()
     }
@@ -41,18 +41,18 @@ pub(crate) struct NetworkRecord {
     pub(crate) mtu: u16,
     /// All projects may have ports in it.
     pub(crate) is_shared: bool,
-    /// Routers and floating IPs lead there.
+    /// Router gateways and floating IPs can use this network.
     pub(crate) is_external: bool,
-    /// `None`: it is the cloud's own, and machines carry its packets to each other.
+    /// `None` for an overlay network, whose packets are tunnelled between nodes.
     pub(crate) physical: Option<PhysicalRecord>,
-    /// New ports have port security.
+    /// Whether new ports have port security by default.
     pub(crate) guards_ports: bool,
-    /// Empty: the cloud's.
+    /// If empty, the cloud's domain is used.
     pub(crate) dns_domain: String,
-    /// Nobody writes down which flows its ports have.
+    /// Disables flow logging for the network's ports.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unrecorded: bool,
-    /// What no route takes elsewhere leaves from the address of the sender's node.
+    /// Traffic that matches no route is source-NATed to the address of the sender's node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_nat: bool,
     /// Every node has a port in it, for load balancers and tunnels.
@@ -62,8 +62,8 @@ pub(crate) struct NetworkRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) allowed_projects: Option<BTreeSet<String>>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl NetworkRecord {
@@ -72,16 +72,16 @@ impl NetworkRecord {
         self.allowed_projects.as_ref().is_none_or(|allowed| allowed.contains(project))
     }
 
-    /// All projects find it.
+    /// Whether the network is visible to other projects.
     pub(crate) fn is_open(&self) -> bool {
         self.is_shared || self.is_external
     }
 }
 
-/// A network that is there without the cloud, such as the office's LAN.
+/// A physical network that exists outside the cloud, such as an office LAN.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PhysicalRecord {
-    /// What machines call it, each of which knows by which interface it gets there.
+    /// The physical network's name, which each node maps to one of its interfaces.
     pub(crate) name: String,
     /// `None`: untagged.
     pub(crate) vlan: Option<u16>,
@@ -92,7 +92,7 @@ impl Entity for NetworkRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Addresses of a network.
+/// A subnet of a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SubnetRecord {
     pub(crate) network: Uuid,
@@ -100,17 +100,17 @@ pub(crate) struct SubnetRecord {
     pub(crate) description: String,
     pub(crate) cidr: IpNet,
     pub(crate) gateway: Option<IpAddr>,
-    /// What ports may get without asking for an address: from the first one to the last one.
+    /// Allocation pools, as inclusive ranges. Ports that request no specific address get one from here.
     pub(crate) ranges: Vec<(IpAddr, IpAddr)>,
     pub(crate) has_dhcp: bool,
-    /// None: the cloud's own.
+    /// If empty, the cloud's resolver is used.
     pub(crate) dns_servers: Vec<IpAddr>,
     pub(crate) routes: Vec<RouteRecord>,
-    /// Of IPv6 alone.
+    /// Set only for IPv6 subnets.
     pub(crate) ipv6_mode: Option<Ipv6Mode>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 /// How guests get IPv6 addresses.
@@ -122,7 +122,7 @@ pub(crate) enum Ipv6Mode {
     Slaac,
 }
 
-/// Packets for a network go to an address.
+/// A static route.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RouteRecord {
     pub(crate) destination: IpNet,
@@ -134,7 +134,7 @@ impl Entity for SubnetRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Somebody in a network.
+/// A port in a network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PortRecord {
     pub(crate) network: Uuid,
@@ -142,66 +142,68 @@ pub(crate) struct PortRecord {
     pub(crate) description: String,
     pub(crate) is_enabled: bool,
     pub(crate) mac: Mac,
-    pub(crate) addresses: Vec<AddressOfPort>,
-    /// Port security: it sends from its own addresses alone, and is in `groups`.
+    pub(crate) addresses: Vec<FixedAddress>,
+    /// Port security: the port may send only from its own addresses, and `groups` apply to it.
     pub(crate) is_guarded: bool,
     pub(crate) groups: BTreeSet<Uuid>,
-    /// What it may send from besides.
+    /// Allowed address pairs: additional source addresses that the port may use.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) pairs: Vec<PairRecord>,
-    /// What it belongs to, as whoever made it says.
+    /// The device that the port belongs to, as given by the port's creator.
     pub(crate) device_id: String,
     pub(crate) device_owner: String,
-    /// `None`: it is plugged in nowhere.
+    /// `None` if the port is not attached.
     pub(crate) binding: Option<BindingRecord>,
-    /// Empty: it has none.
+    /// Empty if the port has no DNS name.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
-    /// Shared addresses that its guest has announced. Of all ports, the one with the highest number has each.
+    /// Shared addresses that the guest has announced, with a sequence number. Each address belongs to the
+    /// port with the highest number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) claims: BTreeMap<IpAddr, u64>,
-    /// Of a load balancer's port: where every node listens for it.
+    /// For a load balancer's port: the address on which every node listens for its traffic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alias: Option<IpAddr>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) bandwidth_mbps: Option<u32>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
-/// An address, and the subnet that it is of.
+/// A port's address and its subnet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct AddressOfPort {
+pub(crate) struct FixedAddress {
     pub(crate) subnet: Uuid,
     pub(crate) address: IpAddr,
 }
 
-/// Addresses that a port may send from, and may share with others.
+/// An allowed address pair: addresses that a port may send from and may share with other ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PairRecord {
     pub(crate) prefix: IpNet,
-    /// `None`: the port's own.
+    /// `None` for the port's own MAC address.
     pub(crate) mac: Option<Mac>,
 }
 
-/// Where a port is plugged in.
+/// Where a port is attached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BindingRecord {
-    /// The machine's name.
+    /// The node's name.
     pub(crate) machine: String,
     pub(crate) plug: PlugRecord,
 }
 
-/// What a port is given to.
+/// The kind of device through which a port is attached.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum PlugRecord {
-    /// A network namespace, by its file, gets an interface of this name.
+    /// An interface named `interface` in the network namespace at `path`.
     Namespace { path: String, interface: String },
-    /// A virtual machine opens the device. `None`: it is called after the port's id.
+    /// A TAP device that an instance opens. If `device` is `None`, the name is derived from the port's ID.
     Tap { device: Option<String>, user: u32 },
-    /// The node's own IP stack gets an interface with this index and address. Only plans have it.
+    /// An interface with this index and address in the node's own IP stack. Used only in plans and never
+    /// stored.
     #[serde(skip)]
     Host { index: u32, address: IpAddr },
 }
@@ -211,14 +213,14 @@ impl Entity for PortRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A security group. Its rules are records of their own.
+/// A security group. Its rules are stored in separate records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupRecord {
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
 impl Entity for GroupRecord {
@@ -226,23 +228,26 @@ impl Entity for GroupRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Some rules of a security group, which is in the key. What a rule says decides in which chain of such records it is. So whoever adds a rule finds out
-/// by one chain whether there is one that says the same, and thousands of rules are some hundred records.
+/// A page of rules of the security group in the key.
+///
+/// A rule's content determines the chain of pages that stores it. A duplicate check therefore reads only one
+/// chain, and thousands of rules need only a few hundred records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RulesRecord {
     pub(crate) rules: BTreeMap<Uuid, RuleRecord>,
-    /// By which changes they were made that are older than the record as it is.
+    /// The creation versions of the rules that predate the page's last write.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) versions: BTreeMap<Uuid, Version>,
-    /// It has been full, so the chain may go on. Such a record stays for as long as its group, also without rules.
+    /// The page was full at some point, so the chain may continue. Such a page is kept until its group is
+    /// deleted, even if it is empty.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_next: bool,
 }
 
 impl RulesRecord {
-    /// By which change a rule was made. `own`: the version of the record.
-    pub(crate) fn version_of(&self, rule: Uuid, own: Version) -> Version {
-        self.versions.get(&rule).copied().unwrap_or(own)
+    /// Returns the version at which a rule was created.
+    pub(crate) fn version_of(&self, rule: Uuid, page_version: Version) -> Version {
+        self.versions.get(&rule).copied().unwrap_or(page_version)
     }
 }
 
@@ -251,7 +256,7 @@ impl Entity for RulesRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Allows something.
+/// A security group rule, which allows matching traffic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RuleRecord {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -270,11 +275,11 @@ pub(crate) struct RuleRecord {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) description: String,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
-/// Who is at the other end.
+/// The remote peers that a rule matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum RemoteRecord {
@@ -284,7 +289,7 @@ pub(crate) enum RemoteRecord {
     AddressGroup(Uuid),
 }
 
-/// Addresses that rules name together.
+/// A named set of prefixes that rules can refer to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AddressGroupRecord {
     pub(crate) name: String,
@@ -298,33 +303,34 @@ impl Entity for AddressGroupRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What connects networks with each other and with the outside.
+/// A router, which connects subnets to each other and to an external network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RouterRecord {
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) is_enabled: bool,
-    /// `None`: it leads nowhere outside.
-    pub(crate) outside: Option<OutsideRecord>,
-    /// Its ports, by the subnets that they connect.
+    /// The external gateway, if any.
+    pub(crate) outside: Option<ExternalGatewayRecord>,
+    /// Maps each connected subnet to the router's port in it.
     pub(crate) interfaces: BTreeMap<Uuid, Uuid>,
     pub(crate) routes: Vec<RouteRecord>,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
-/// Where a router leads outside.
+/// A router's external gateway.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct OutsideRecord {
+pub(crate) struct ExternalGatewayRecord {
     /// An external network.
     pub(crate) network: Uuid,
-    /// The router's port there, which has its address.
+    /// The router's port in the external network, which holds `address`.
     pub(crate) port: Uuid,
     pub(crate) address: IpAddr,
-    /// Whoever has no floating IP goes outside from the router's address.
+    /// Enables source NAT to the router's address for ports without a floating IP.
     pub(crate) translates: bool,
-    /// Subnets that an operator has allowed to be routed without NAT. Projects choose their prefixes, and could take anybody's.
+    /// Subnets that an operator has allowed to be routed without NAT. Approval is needed because projects
+    /// choose their own prefixes and could hijack any address.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) routed: BTreeSet<Uuid>,
 }
@@ -334,25 +340,25 @@ impl Entity for RouterRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// An address of an external network that a project has.
+/// An address in an external network that is allocated to a project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FloatingIpRecord {
     pub(crate) network: Uuid,
-    /// By which the address is taken: a port of the external network.
+    /// The port in the external network that reserves the address.
     pub(crate) holder: Uuid,
     pub(crate) address: IpAddr,
-    /// `None`: nobody has it.
+    /// `None` if the floating IP is not associated with a port.
     pub(crate) target: Option<TargetRecord>,
     /// Its name in FlashDNS.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) dns_name: String,
     pub(crate) description: String,
     pub(crate) stamp: Stamp,
-    #[serde(default, skip_serializing_if = "Notes::is_empty")]
-    pub(crate) notes: Notes,
+    #[serde(default, skip_serializing_if = "Annotations::is_empty")]
+    pub(crate) notes: Annotations,
 }
 
-/// Whom a floating IP is for.
+/// The port and fixed address that a floating IP is associated with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TargetRecord {
     pub(crate) port: Uuid,
@@ -365,7 +371,7 @@ impl Entity for FloatingIpRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Something cannot be without something else. Its key says it all.
+/// Marks that one resource depends on another. The key holds all the information.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UseRecord {}
 
@@ -374,7 +380,7 @@ impl Entity for UseRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Where a machine gets packets from others. It is written when the machine starts, and stays while it is away.
+/// A node's tunnel endpoint. The record is written when the node starts and is kept while the node is down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostRecord {
     pub(crate) address: IpAddr,
@@ -382,13 +388,13 @@ pub(crate) struct HostRecord {
     pub(crate) links: Option<LinksRecord>,
 }
 
-/// What a node's own interfaces have.
+/// The addresses and MTUs of a node's own interfaces.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinksRecord {
     pub(crate) addresses: BTreeSet<IpAddr>,
-    /// Of the interface that carries VXLAN.
+    /// The MTU of the interface that carries VXLAN.
     pub(crate) mtu: Option<u32>,
-    /// By the names of physical networks.
+    /// MTUs by physical network name.
     pub(crate) physical_mtus: BTreeMap<String, u32>,
     #[serde(default)]
     pub(crate) exposure: Exposure,
@@ -410,23 +416,23 @@ impl Entity for HostRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a machine makes of the records. Nothing is decided by it.
+/// A node's status report. It is informational only.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineRecord {
-    /// What ChainFire calls the machine.
+pub(crate) struct NodeStatusRecord {
+    /// The node's identity in ChainFire.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) node: String,
-    /// Where the API of its process is, by which machines ask each other what has become of packets.
+    /// The node's API address, which other nodes use to query flows and packet traces.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) api: String,
-    /// The last change that it works by.
+    /// The latest store version that the node has applied.
     pub(crate) version: Version,
     pub(crate) reported_unix_ms: u64,
-    /// Ports that are plugged in there.
+    /// The number of ports attached on the node.
     pub(crate) ports: u32,
-    /// Of ports that do not work there.
+    /// Errors of the node's failed ports.
     pub(crate) failures: Vec<FailureRecord>,
-    /// How many packets were dropped there, by why.
+    /// Dropped packet counts by reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) dropped: BTreeMap<String, u64>,
     /// Usage by project and budget.
@@ -434,15 +440,15 @@ pub(crate) struct MachineRecord {
     pub(crate) usage: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
-/// The same that is to be said of several ports.
+/// An error shared by one or more ports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FailureRecord {
-    /// For people.
+    /// A human-readable description.
     pub(crate) message: String,
     pub(crate) ports: BTreeSet<Uuid>,
 }
 
-impl Entity for MachineRecord {
+impl Entity for NodeStatusRecord {
     const KIND: &'static str = "Machine";
     const SCHEMA: u32 = 1;
 }

@@ -13,7 +13,7 @@ use crate::{
     metadata::{owners, records::PortRecord},
 };
 
-/// By address: the number of the claim that counts, and its port.
+/// Maps each address to the winning claim's sequence number and port.
 pub(crate) type Claims = BTreeMap<IpAddr, (u64, Uuid)>;
 
 impl Topology {
@@ -21,33 +21,37 @@ impl Topology {
     pub(crate) fn may_claim(&self, port: &PortRecord, address: IpAddr) -> bool {
         let is_allowed = port.pairs.iter().any(|pair| pair.prefix.contains(&address))
             || (!port.is_guarded && self.physical.is_none());
-        let is_inside = self
+        let is_in_subnet = self
             .subnets
             .values()
             .any(|subnet| subnet.cidr.contains(&address) && subnet.gateway != Some(address));
-        is_allowed && is_inside && port.addresses.iter().all(|own| own.address != address)
+        is_allowed && is_in_subnet && port.addresses.iter().all(|fixed| fixed.address != address)
     }
 }
 
-/// The claims that count. An address that a port in use has as its own stays there.
-pub(super) fn decide(claimants: &BTreeSet<Uuid>, ports: &Records<PortRecord>, outline: &Topology) -> Claims {
+/// Returns the winning claims. A fixed address of a port that is in use cannot be claimed.
+pub(super) fn resolve(
+    claimants: &BTreeSet<Uuid>,
+    ports: &Records<PortRecord>,
+    topology: &Topology,
+) -> Claims {
     let mut claims = Claims::new();
     for (id, port) in claimants.iter().filter_map(|id| Some((*id, ports.get(id)?))) {
-        for (address, number) in &port.claims {
-            if port.is_enabled && port.binding.is_some() && outline.may_claim(port, *address) {
+        for (address, sequence) in &port.claims {
+            if port.is_enabled && port.binding.is_some() && topology.may_claim(port, *address) {
                 let best = claims.entry(*address).or_default();
-                *best = (*number, id).max(*best);
+                *best = (*sequence, id).max(*best);
             }
         }
     }
     if !claims.is_empty() {
-        let used = ports.values().filter(|port| {
+        let ports_in_use = ports.values().filter(|port| {
             port.binding.is_some()
                 || port.alias.is_some()
                 || owners::ALL.contains(&port.device_owner.as_str())
         });
-        for own in used.flat_map(|port| &port.addresses) {
-            claims.remove(&own.address);
+        for fixed in ports_in_use.flat_map(|port| &port.addresses) {
+            claims.remove(&fixed.address);
         }
     }
     claims

@@ -1,4 +1,4 @@
-//! Records for tests, and a cloud that has them.
+//! Test fixtures: sample records and an in-memory cloud.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -13,23 +13,23 @@ use crate::{
     metadata::{
         keys::{self, Kind},
         records::{
-            AddressOfPort, BindingRecord, HostRecord, NetworkRecord, Notes, OutsideRecord, PlugRecord,
-            PortRecord, RemoteRecord, RouterRecord, RuleRecord, RulesRecord, Stamp, SubnetRecord,
+            Annotations, BindingRecord, ExternalGatewayRecord, FixedAddress, HostRecord, NetworkRecord,
+            PlugRecord, PortRecord, RemoteRecord, RouterRecord, RuleRecord, RulesRecord, Stamp, SubnetRecord,
         },
     },
 };
 
-/// Records that change, and the plans of the machine `host-1`, which is at 192.0.2.1.
+/// A mutable set of records and the resulting plan for node `host-1` at 192.0.2.1.
 #[derive(Debug)]
 pub(crate) struct Cloud {
-    pub(crate) wanted: DesiredState,
+    pub(crate) desired: DesiredState,
     pub(crate) plan: Plan,
 }
 
 impl Cloud {
     pub(crate) fn new() -> Self {
         let site = Site::new("host-1".to_owned(), "192.0.2.1".parse().unwrap());
-        let mut cloud = Self { wanted: DesiredState::default(), plan: Plan::new(site) };
+        let mut cloud = Self { desired: DesiredState::default(), plan: Plan::new(site) };
         for (name, address) in [("host-1", "192.0.2.1"), ("host-2", "192.0.2.2")] {
             cloud.put(&keys::host(name), &HostRecord { links: None, address: address.parse().unwrap() });
         }
@@ -37,36 +37,37 @@ impl Cloud {
     }
 
     pub(crate) fn put<E: Entity>(&mut self, key: &str, record: &E) {
-        assert!(self.wanted.put(key, &encode(record).unwrap()), "{key}");
+        assert!(self.desired.put(key, &encode(record).unwrap()), "{key}");
     }
 
-    /// Makes the next plan.
-    pub(crate) fn next(&mut self) -> &Plan {
-        self.wanted.set_version(Version(self.wanted.version.0 + 1));
-        self.plan = self.plan.next(&self.wanted);
+    /// Computes the next plan from the current records.
+    pub(crate) fn replan(&mut self) -> &Plan {
+        self.desired.set_version(Version(self.desired.version.0 + 1));
+        self.plan = self.plan.next(&self.desired);
         &self.plan
     }
 
-    /// A network with one subnet, whose gateway has its first address. Returns the ids of both.
-    pub(crate) fn network(&mut self, vni: Vni, cidr: &str) -> (Uuid, Uuid) {
-        let (network, subnet) = (Uuid::now_v7(), Uuid::now_v7());
+    /// Adds a network with one subnet, whose gateway is its first address. Returns both IDs.
+    pub(crate) fn add_network(&mut self, vni: Vni, cidr: &str) -> (Uuid, Uuid) {
+        let network = Uuid::now_v7();
+        let subnet = Uuid::now_v7();
         self.put(&keys::object(Kind::Network, "shop", network), &self::network(vni));
         self.put(&keys::object(Kind::Subnet, "shop", subnet), &self::subnet(network, cidr));
         (network, subnet)
     }
 
-    /// A port that is plugged in at a machine.
-    pub(crate) fn port(&mut self, place: (Uuid, Uuid), address: &str, machine: &str) -> Uuid {
+    /// Adds a port attached on `node`.
+    pub(crate) fn add_port(&mut self, network_and_subnet: (Uuid, Uuid), address: &str, node: &str) -> Uuid {
         let id = Uuid::now_v7();
-        let port = port(place, address.parse().unwrap(), machine);
+        let port = port(network_and_subnet, address.parse().unwrap(), node);
         self.put(&keys::object(Kind::Port, "shop", id), &port);
         id
     }
 
-    /// A port that a router has.
-    pub(crate) fn own_port(&mut self, place: (Uuid, Uuid), address: &str) -> Uuid {
+    /// Adds an unattached port, as used by routers and floating IPs.
+    pub(crate) fn add_system_port(&mut self, network_and_subnet: (Uuid, Uuid), address: &str) -> Uuid {
         let id = Uuid::now_v7();
-        let port = PortRecord { binding: None, ..port(place, address.parse().unwrap(), "") };
+        let port = PortRecord { binding: None, ..port(network_and_subnet, address.parse().unwrap(), "") };
         self.put(&keys::object(Kind::Port, "shop", id), &port);
         id
     }
@@ -89,7 +90,7 @@ pub(crate) fn network(vni: Vni) -> NetworkRecord {
         dns_domain: String::new(),
         is_unrecorded: false,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
@@ -107,11 +108,11 @@ pub(crate) fn subnet(network: Uuid, cidr: &str) -> SubnetRecord {
         routes: Vec::new(),
         ipv6_mode: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
-pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, machine: &str) -> PortRecord {
+pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, node: &str) -> PortRecord {
     let plug = PlugRecord::Namespace { path: "guest".to_owned(), interface: "eth0".to_owned() };
     PortRecord {
         alias: None,
@@ -122,16 +123,16 @@ pub(crate) fn port((network, subnet): (Uuid, Uuid), address: IpAddr, machine: &s
         description: String::new(),
         is_enabled: true,
         mac: Mac([0x0a, 0x50, 0x4e, 1, 2, 3]),
-        addresses: vec![AddressOfPort { subnet, address }],
+        addresses: vec![FixedAddress { subnet, address }],
         is_guarded: true,
         groups: BTreeSet::new(),
         pairs: Vec::new(),
         device_id: String::new(),
         device_owner: String::new(),
-        binding: Some(BindingRecord { machine: machine.to_owned(), plug }),
+        binding: Some(BindingRecord { machine: node.to_owned(), plug }),
         dns_name: String::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
@@ -145,17 +146,17 @@ pub(crate) fn rule(remote: RemoteRecord) -> RuleRecord {
         remote,
         description: String::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
-/// A record with nothing but this rule.
-pub(crate) fn rules(rule: RuleRecord) -> RulesRecord {
+/// Returns a page that contains only `rule`.
+pub(crate) fn rule_page(rule: RuleRecord) -> RulesRecord {
     RulesRecord { rules: [(Uuid::now_v7(), rule)].into(), ..RulesRecord::default() }
 }
 
-/// A router between subnets, each with its port there.
-pub(crate) fn router(interfaces: &[(Uuid, Uuid)], outside: Option<OutsideRecord>) -> RouterRecord {
+/// Returns a router with the given (subnet, port) interfaces.
+pub(crate) fn router(interfaces: &[(Uuid, Uuid)], outside: Option<ExternalGatewayRecord>) -> RouterRecord {
     RouterRecord {
         name: String::new(),
         description: String::new(),
@@ -164,6 +165,6 @@ pub(crate) fn router(interfaces: &[(Uuid, Uuid)], outside: Option<OutsideRecord>
         interfaces: interfaces.iter().copied().collect(),
         routes: Vec::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }

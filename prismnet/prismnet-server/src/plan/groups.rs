@@ -1,4 +1,4 @@
-//! Security groups, as their rules make them. Pure.
+//! Builds security groups from their rule records. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,53 +15,60 @@ use crate::{
     metadata::records::{AddressGroupRecord, RemoteRecord, RuleRecord, RulesRecord},
 };
 
-/// Protocols whose rules name types and codes in place of ports: ICMP of IPv4 and IPv6.
+/// ICMP and ICMPv6, whose rules specify a type and code instead of ports.
 const ICMP: [u8; 2] = [1, 58];
-/// Bounds the memory for a project's expanded address groups, and for one compiled set. It is four times the kernel's tables.
+/// Bounds the memory for a project's expanded address groups, and for one compiled set. It is four times the
+/// kernel's tables.
 pub(super) const ENTRIES_MAX: usize = 1 << 22;
 
-/// All security groups, and what they were made of.
+/// All security groups, and the address groups that they were built from.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    pub(super) all: BTreeMap<Uuid, Arc<Known>>,
+    pub(super) all: BTreeMap<Uuid, Arc<ResolvedGroup>>,
     address_groups: Records<AddressGroupRecord>,
 }
 
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct ResolvedGroup {
     pub(super) group: Arc<Group>,
-    /// Other groups that its rules name.
+    /// The remote groups that its rules refer to.
     pub(super) remotes: BTreeSet<Uuid>,
-    /// Its rules name address groups.
-    has_addresses: bool,
-    /// The sum of their sizes over all rules.
-    addresses: usize,
-    /// The project exceeds [`ENTRIES_MAX`], so those rules match nothing.
+    uses_address_groups: bool,
+    /// The total number of address group prefixes over all rules.
+    address_count: usize,
+    /// The project exceeds [`ENTRIES_MAX`], so rules that use address groups match nothing.
     pub(super) is_truncated: bool,
     source: Records<RulesRecord>,
 }
 
 impl Groups {
-    /// Those after these; the same ones where nothing has changed.
-    pub(super) fn next(&self, wanted: &DesiredState) -> Self {
-        let are_same = self.address_groups.is(&wanted.address_groups);
+    /// Builds the groups for `desired`, reusing the unchanged ones.
+    pub(super) fn next(&self, desired: &DesiredState) -> Self {
+        let same_address_groups = self.address_groups.ptr_eq(&desired.address_groups);
         let mut totals: BTreeMap<_, usize> = BTreeMap::new();
-        let next = |(id, source): (&Uuid, &Records<RulesRecord>)| {
-            let before = self.all.get(id);
-            let same = before.filter(|known| known.source.is(source) && (are_same || !known.has_addresses));
-            let addresses = same.map_or_else(|| count_addresses(source, wanted), |known| known.addresses);
-            let is_truncated = addresses > 0 && {
-                let total = totals.entry(wanted.projects.get(id)).or_default();
-                *total += addresses;
+        let next_group = |(id, source): (&Uuid, &Records<RulesRecord>)| {
+            let previous = self.all.get(id);
+            let unchanged = previous.filter(|group| {
+                group.source.ptr_eq(source) && (same_address_groups || !group.uses_address_groups)
+            });
+            let address_count =
+                unchanged.map_or_else(|| count_addresses(source, desired), |group| group.address_count);
+            let is_truncated = address_count > 0 && {
+                let total = totals.entry(desired.projects.get(id)).or_default();
+                *total += address_count;
                 *total > ENTRIES_MAX
             };
-            if let Some(same) = same.filter(|known| known.is_truncated == is_truncated) {
-                return (*id, Arc::clone(same));
+            if let Some(unchanged) = unchanged.filter(|group| group.is_truncated == is_truncated) {
+                return (*id, Arc::clone(unchanged));
             }
-            let address_groups = if is_truncated { &Records::default() } else { &wanted.address_groups };
-            (*id, Arc::new(Known { addresses, is_truncated, ..known(before, source, address_groups) }))
+            let address_groups = if is_truncated { &Records::default() } else { &desired.address_groups };
+            let resolved = resolve_group(previous, source, address_groups);
+            (*id, Arc::new(ResolvedGroup { address_count, is_truncated, ..resolved }))
         };
-        Self { all: wanted.rules.iter().map(next).collect(), address_groups: wanted.address_groups.clone() }
+        Self {
+            all: desired.rules.iter().map(next_group).collect(),
+            address_groups: desired.address_groups.clone(),
+        }
     }
 }
 
@@ -74,12 +81,12 @@ fn count_addresses(source: &Records<RulesRecord>, desired: &DesiredState) -> usi
     groups.map(|group| group.prefixes.len()).sum()
 }
 
-fn known(
-    before: Option<&Arc<Known>>,
+fn resolve_group(
+    previous: Option<&Arc<ResolvedGroup>>,
     source: &Records<RulesRecord>,
     address_groups: &Records<AddressGroupRecord>,
-) -> Known {
-    let records = || source.values().flat_map(|some| &some.rules);
+) -> ResolvedGroup {
+    let records = || source.values().flat_map(|page| &page.rules);
     let remotes = records().filter_map(|(_, rule)| match rule.remote {
         RemoteRecord::Group(group) => Some(group),
         _ => None,
@@ -90,15 +97,15 @@ fn known(
         family: if record.is_ipv6 { Family::Ipv6 } else { Family::Ipv4 },
         protocol: record.protocol,
         ports: port_range(record.protocol, record.first_port, record.last_port),
-        remote: remote(record, address_groups),
+        remote: resolve_remote(record, address_groups),
     });
     let group = Group { rules: rules.collect() };
-    let same = before.map(|before| &before.group).filter(|before| ***before == group);
-    Known {
-        group: same.cloned().unwrap_or_else(|| Arc::new(group)),
+    let unchanged = previous.map(|previous| &previous.group).filter(|previous| ***previous == group);
+    ResolvedGroup {
+        group: unchanged.cloned().unwrap_or_else(|| Arc::new(group)),
         remotes: remotes.collect(),
-        has_addresses: records().any(|(_, rule)| matches!(rule.remote, RemoteRecord::AddressGroup(_))),
-        addresses: 0,
+        uses_address_groups: records().any(|(_, rule)| matches!(rule.remote, RemoteRecord::AddressGroup(_))),
+        address_count: 0,
         is_truncated: false,
         source: source.clone(),
     }
@@ -120,17 +127,18 @@ pub(crate) fn port_range(
     }
 }
 
-fn remote(record: &RuleRecord, address_groups: &Records<AddressGroupRecord>) -> Remote {
-    let everybody: IpNet = if record.is_ipv6 { Ipv6Net::default().into() } else { Ipv4Net::default().into() };
+fn resolve_remote(record: &RuleRecord, address_groups: &Records<AddressGroupRecord>) -> Remote {
+    let any_address: IpNet =
+        if record.is_ipv6 { Ipv6Net::default().into() } else { Ipv4Net::default().into() };
     match record.remote {
-        RemoteRecord::Anybody => Remote::Prefixes(BTreeSet::from([everybody])),
+        RemoteRecord::Anybody => Remote::Prefixes(BTreeSet::from([any_address])),
         RemoteRecord::Prefix(prefix) => Remote::Prefixes(BTreeSet::from([prefix.trunc()])),
         RemoteRecord::Group(group) => Remote::Group(group),
         RemoteRecord::AddressGroup(id) => {
             let prefixes = address_groups.get(&id).into_iter().flat_map(|group| &group.prefixes);
-            // Those of the other family are none of its business.
-            let own = prefixes.filter(|prefix| prefix.addr().is_ipv6() == record.is_ipv6);
-            Remote::Prefixes(own.map(IpNet::trunc).collect())
+            // Ignore prefixes of the other address family.
+            let same_family = prefixes.filter(|prefix| prefix.addr().is_ipv6() == record.is_ipv6);
+            Remote::Prefixes(same_family.map(IpNet::trunc).collect())
         }
     }
 }
@@ -163,11 +171,11 @@ mod tests {
                 (0..count).map(|_| (Uuid::now_v7(), examples::rule(RemoteRecord::AddressGroup(addresses))));
             let page = RulesRecord { rules: rules.collect(), ..RulesRecord::default() };
             cloud.put(&keys::object(Kind::Group, project, id), &RulesRecord::default());
-            cloud.put(&keys::page(project, id, id), &page);
+            cloud.put(&keys::rule_page(project, id, id), &page);
             id
         });
 
-        let plan = cloud.next();
+        let plan = cloud.replan();
 
         assert_eq!(ids.map(|id| plan.groups.all[&id].is_truncated), [true, false]);
         let compile = |limit| plan.fabric.bounded_set_rows(&[ids[1]].into(), &BTreeSet::new(), limit);
@@ -176,11 +184,11 @@ mod tests {
     }
 
     #[test]
-    fn ports_are_those_of_the_rule_or_types_of_icmp() {
+    fn port_range_encodes_ports_and_icmp_types() {
         let rule = port_range;
         assert_eq!(rule(None, None, None), 0..=u16::MAX);
         assert_eq!(rule(Some(6), Some(80), Some(443)), 80..=443);
-        // Echo requests, whatever their code; destinations whose ports are closed.
+        // Echo request with any code, then port unreachable.
         assert_eq!(rule(Some(1), Some(8), None), 0x800..=0x8ff);
         assert_eq!(rule(Some(1), Some(3), Some(3)), 0x303..=0x303);
         assert_eq!(rule(Some(58), Some(255), None), 0xff00..=0xffff);

@@ -1,6 +1,6 @@
 //! Networks with their ports. Pure.
 //!
-//! A change of one port leaves all others as they are, however many there are.
+//! Changing one port does not rebuild the others.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,113 +16,115 @@ use uuid::Uuid;
 use super::{
     claims::{self, Claims},
     hosts,
-    plug::Plug,
+    plug::LocalPort,
     site::Site,
-    topology::{Topology, everywhere},
+    topology::{Topology, default_prefix},
 };
 use crate::{desired_state::Records, metadata::records::PortRecord};
 
-/// A network as this machine sees it.
+/// This node's view of a network and its ports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Net {
     pub(crate) network: Arc<Network>,
-    /// The ports that are plugged in here.
-    pub(crate) plugs: PersistentMap<Plug>,
+    /// The ports attached on this node.
+    pub(crate) plugs: PersistentMap<LocalPort>,
     /// The sets of security groups that its ports are in.
     pub(super) sets: BTreeMap<BTreeSet<Uuid>, Members>,
-    /// Ports that have the address of a gateway, and so forward what is for others.
+    /// Ports that have a subnet's gateway address and therefore forward traffic for other ports.
     forwarders: BTreeMap<Uuid, IpAddr>,
-    /// Who has the addresses that ports share.
+    /// The current owners of shared addresses.
     pub(crate) claims: Claims,
     claimants: BTreeSet<Uuid>,
-    /// The ports with their own addresses alone.
+    /// The ports before claimed addresses are added.
     unclaimed: PersistentMap<Port>,
-    /// What it was made of.
+    /// The records that this network was built from.
     source: Records<PortRecord>,
 }
 
 /// How many ports are in a set of security groups.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Members {
-    pub(super) all: usize,
-    /// Of those that are plugged in here.
-    pub(super) here: usize,
+    pub(super) total: usize,
+    /// The number of members attached on this node.
+    pub(super) local: usize,
 }
 
 impl Net {
-    /// A network as it is now. `before` is what it was; if `is_framed`, only its ports may have changed since. What is the same is the same object.
+    /// Builds the network from the current records, sharing unchanged parts with `previous`. If
+    /// `only_ports_changed`, only the changed ports are rebuilt.
     pub(super) fn next(
-        before: Option<&Arc<Self>>,
-        is_framed: bool,
-        outline: &Topology,
+        previous: Option<&Arc<Self>>,
+        only_ports_changed: bool,
+        topology: &Topology,
         source: &Records<PortRecord>,
         site: &Site,
     ) -> Arc<Self> {
-        let framed = before.filter(|_| is_framed);
-        if let Some(same) = framed.filter(|before| before.source.is(source)) {
-            return Arc::clone(same);
+        let base = previous.filter(|_| only_ports_changed);
+        if let Some(unchanged) = base.filter(|previous| previous.source.ptr_eq(source)) {
+            return Arc::clone(unchanged);
         }
-        let mut next = framed.map(|before| Self::clone(before)).unwrap_or_default();
+        let mut next = base.map(|previous| Self::clone(previous)).unwrap_or_default();
         let mut ports = next.unclaimed.clone();
-        if framed.is_none() && outline.has_hosts {
+        if base.is_none() && topology.has_hosts {
             for (address, node) in hosts::addresses(site.hosts.keys()) {
-                let (id, record) = hosts::port(outline.vni, address, node);
-                ports.insert(id, Arc::new(next.add((id, &record), before, outline, site)));
+                let (id, record) = hosts::port(topology.vni, address, node);
+                let port = next.add_port((id, &record), previous, topology, site);
+                ports.insert(id, Arc::new(port));
             }
         }
-        let known = mem::replace(&mut next.source, source.clone());
-        for (id, old, new) in known.changes(source) {
+        let old_source = mem::replace(&mut next.source, source.clone());
+        for (id, old, new) in old_source.changes(source) {
             if old.is_some() {
-                next.forget(id, ports.remove(&id));
+                next.remove_port(id, ports.remove(&id));
             }
-            if let Some(record) = new.filter(|_| !outline.is_own(id)) {
-                let port = next.add((id, record), before, outline, site);
-                let same = before.and_then(|before| before.network.ports.get(&id));
-                ports.insert(
-                    id,
-                    same.filter(|same| ***same == port).cloned().unwrap_or_else(|| Arc::new(port)),
-                );
+            if let Some(record) = new.filter(|_| !topology.is_system_port(id)) {
+                let port = next.add_port((id, record), previous, topology, site);
+                let previous_port = previous.and_then(|previous| previous.network.ports.get(&id));
+                let unchanged_port = previous_port.filter(|previous_port| ***previous_port == port).cloned();
+                ports.insert(id, unchanged_port.unwrap_or_else(|| Arc::new(port)));
             }
         }
         next.unclaimed = ports.clone();
-        next.claims = claims::decide(&next.claimants, source, outline);
+        next.claims = claims::resolve(&next.claimants, source, topology);
         for (address, (_, id)) in &next.claims {
             if let Some(mut port) = ports.get(id).cloned() {
                 Arc::make_mut(&mut port).addresses.insert(*address);
                 ports.insert(*id, port);
             }
         }
-        let network = next.network(outline, ports);
-        let same = before.map(|before| &before.network).filter(|before| ***before == network);
-        next.network = same.cloned().unwrap_or_else(|| Arc::new(network));
+        let network = next.build_network(topology, ports);
+        let unchanged = previous.map(|previous| &previous.network).filter(|previous| ***previous == network);
+        next.network = unchanged.cloned().unwrap_or_else(|| Arc::new(network));
         Arc::new(next)
     }
 
-    /// All of its ports, wherever they are.
+    /// Returns the network's ports on all nodes.
     pub(crate) fn ports(&self) -> &PersistentMap<PortRecord> {
         &self.source
     }
 
-    fn add(
+    fn add_port(
         &mut self,
         (id, record): (Uuid, &PortRecord),
-        before: Option<&Arc<Self>>,
-        outline: &Topology,
+        previous: Option<&Arc<Self>>,
+        topology: &Topology,
         site: &Site,
     ) -> Port {
-        let plug = Plug::new(id, record, &site.name, outline);
+        let plug = LocalPort::new(id, record, &site.name, topology);
         if record.is_guarded {
             let members = self.sets.entry(record.groups.clone()).or_default();
-            members.all += 1;
-            members.here += usize::from(plug.is_some());
+            members.total += 1;
+            members.local += usize::from(plug.is_some());
         }
         if let Some(plug) = plug {
-            let same = before.and_then(|before| before.plugs.get(&id)).filter(|same| ***same == plug);
-            self.plugs.insert(id, same.cloned().unwrap_or_else(|| Arc::new(plug)));
+            let unchanged = previous
+                .and_then(|previous| previous.plugs.get(&id))
+                .filter(|unchanged| ***unchanged == plug);
+            self.plugs.insert(id, unchanged.cloned().unwrap_or_else(|| Arc::new(plug)));
         }
-        let addresses: BTreeSet<IpAddr> = record.addresses.iter().map(|own| own.address).collect();
+        let addresses: BTreeSet<IpAddr> = record.addresses.iter().map(|fixed| fixed.address).collect();
         self.claimants.extend((!record.claims.is_empty()).then_some(id));
-        let gateway = addresses.iter().find(|address| outline.gateways.contains(*address));
+        let gateway = addresses.iter().find(|address| topology.gateways.contains(*address));
         self.forwarders.extend(gateway.map(|gateway| (id, *gateway)));
         Port {
             is_enabled: record.is_enabled,
@@ -138,51 +140,52 @@ impl Net {
         }
     }
 
-    fn forget(&mut self, id: Uuid, port: Option<Arc<Port>>) {
-        let is_here = self.plugs.remove(&id).is_some();
+    fn remove_port(&mut self, id: Uuid, port: Option<Arc<Port>>) {
+        let is_local = self.plugs.remove(&id).is_some();
         self.forwarders.remove(&id);
         self.claimants.remove(&id);
         let Some(groups) = port.as_ref().and_then(|port| port.groups.as_ref()) else { return };
         if let Some(members) = self.sets.get_mut(groups) {
-            members.all -= 1;
-            members.here -= usize::from(is_here);
-            if members.all == 0 {
+            members.total -= 1;
+            members.local -= usize::from(is_local);
+            if members.total == 0 {
                 self.sets.remove(groups);
             }
         }
     }
 
-    fn network(&self, outline: &Topology, ports: PersistentMap<Port>) -> Network {
-        let routers = outline.routers.iter().filter_map(|port| self.source.get(port));
+    fn build_network(&self, topology: &Topology, ports: PersistentMap<Port>) -> Network {
+        let routers = topology.router_ports.iter().filter_map(|port| self.source.get(port));
         let mut gateways: BTreeSet<IpAddr> =
-            routers.flat_map(|port| &port.addresses).map(|own| own.address).collect();
-        gateways.extend(&outline.gateways);
-        let mut routes = outline.routes.clone();
+            routers.flat_map(|port| &port.addresses).map(|fixed| fixed.address).collect();
+        gateways.extend(&topology.gateways);
+        let mut routes = topology.routes.clone();
         for forwarder in self.forwarders.values() {
             gateways.remove(forwarder);
-            routes.entry(everywhere(*forwarder)).or_insert(Hop::Port(*forwarder));
+            routes.entry(default_prefix(*forwarder)).or_insert(Hop::Port(*forwarder));
         }
-        for subnet in outline.subnets.values().map(|subnet| subnet.cidr.trunc()) {
-            // What is for nobody in the network goes nowhere, and least of all outside.
+        for subnet in topology.subnets.values().map(|subnet| subnet.cidr.trunc()) {
+            // Traffic to an unassigned address of the subnet must be dropped instead of following a wider
+            // route out of the network.
             if routes.keys().any(|prefix: &IpNet| prefix.contains(&subnet)) {
-                routes.entry(subnet).or_insert(Hop::Network(outline.vni));
+                routes.entry(subnet).or_insert(Hop::Network(topology.vni));
             }
         }
         Network {
-            is_enabled: outline.is_enabled,
-            mtu: outline.mtu,
+            is_enabled: topology.is_enabled,
+            mtu: topology.mtu,
             ports,
             gateways,
             routes,
-            floats: outline.floats.clone(),
-            is_unrecorded: outline.is_unrecorded,
+            floats: topology.floats.clone(),
+            is_unrecorded: topology.is_unrecorded,
         }
     }
 }
 
 impl Topology {
-    /// Whether a port is the network's own, and nobody's.
-    fn is_own(&self, port: Uuid) -> bool {
-        self.routers.contains(&port) || self.holders.contains(&port)
+    /// Whether a port belongs to a router or a floating IP rather than to a guest.
+    fn is_system_port(&self, port: Uuid) -> bool {
+        self.router_ports.contains(&port) || self.floating_ip_ports.contains(&port)
     }
 }

@@ -1,7 +1,8 @@
-//! Ports that are not as their records want them, because a newer program has written something that they need. Pure.
+//! Finds ports whose desired state cannot be applied because they depend on a record written by a newer
+//! version. Pure.
 //!
-//! The machine goes on with what it knew before. It has to say so: it works by the last change all the same, and whoever made that would take
-//! it for real.
+//! The node keeps using the last state that it could read. It must report these ports, because its applied
+//! version still advances and the caller would otherwise assume that the change took effect.
 
 use std::collections::BTreeMap;
 
@@ -9,42 +10,44 @@ use prismnet_fabric::Port;
 use uuid::Uuid;
 
 use super::Plan;
-use crate::{desired_state::DesiredState, metadata::keys::Place};
+use crate::{desired_state::DesiredState, metadata::keys::RecordKey};
 
-/// The ports, and why they are not as they are wanted.
-pub(super) fn ports(plan: &Plan, wanted: &DesiredState) -> BTreeMap<Uuid, String> {
+/// Returns the affected ports, each with the reason.
+pub(super) fn ports(plan: &Plan, desired: &DesiredState) -> BTreeMap<Uuid, String> {
     let mut outdated = BTreeMap::new();
-    for place in wanted.unread() {
-        match place {
-            Place::Port(id) if wanted.port(id).is_none() => {
-                let why = "this node runs an older version and cannot read the port";
-                outdated.insert(id, why.to_owned());
+    for key in desired.undecodable() {
+        match key {
+            RecordKey::Port(id) if desired.port(id).is_none() => {
+                let reason = "this node runs an older version and cannot read the port";
+                outdated.insert(id, reason.to_owned());
             }
-            Place::Port(port) => note(&mut outdated, "the port", plan, |id, _| id == port),
-            Place::Network(network) => {
-                note(&mut outdated, "its network", plan, |id, _| wanted.network_of(id) == Some(network));
+            RecordKey::Port(port) => mark_outdated(&mut outdated, "the port", plan, |id, _| id == port),
+            RecordKey::Network(network) => {
+                mark_outdated(&mut outdated, "its network", plan, |id, _| {
+                    desired.network_of(id) == Some(network)
+                });
             }
-            Place::Subnet(subnet) => {
-                let network = wanted.subnets.get(&subnet).map(|subnet| subnet.network);
-                note(&mut outdated, "its subnet", plan, |id, _| wanted.network_of(id) == network);
+            RecordKey::Subnet(subnet) => {
+                let network = desired.subnets.get(&subnet).map(|subnet| subnet.network);
+                mark_outdated(&mut outdated, "its subnet", plan, |id, _| desired.network_of(id) == network);
             }
-            Place::Rules(group, _) => {
-                let is_in =
+            RecordKey::Rules(group, _) => {
+                let is_in_group =
                     |_, port: &Port| port.groups.as_ref().is_some_and(|groups| groups.contains(&group));
-                note(&mut outdated, "a rule of its security groups", plan, is_in);
+                mark_outdated(&mut outdated, "a rule of its security groups", plan, is_in_group);
             }
-            // Of these, the log has to be enough.
-            Place::Group(_)
-            | Place::AddressGroup(_)
-            | Place::Router(_)
-            | Place::FloatingIp(_)
-            | Place::Host(_)
-            | Place::Access
-            | Place::Balancers(_)
-            | Place::Budgets(_) => {}
+            // Unreadable records of these kinds are only logged.
+            RecordKey::Group(_)
+            | RecordKey::AddressGroup(_)
+            | RecordKey::Router(_)
+            | RecordKey::FloatingIp(_)
+            | RecordKey::Host(_)
+            | RecordKey::Access
+            | RecordKey::Balancers(_)
+            | RecordKey::Budgets(_) => {}
         }
     }
-    for (set, _) in plan.sets.iter().filter(|(_, allowed)| allowed.is_too_large) {
+    for (set, _) in plan.sets.iter().filter(|(_, compiled_set)| compiled_set.is_too_large) {
         for net in plan.nets.values() {
             let is_member =
                 |id: &&Uuid| net.network.ports.get(id).is_some_and(|port| port.groups.as_ref() == Some(set));
@@ -56,18 +59,18 @@ pub(super) fn ports(plan: &Plan, wanted: &DesiredState) -> BTreeMap<Uuid, String
     outdated
 }
 
-/// Says of the ports here for whom it is so that something of them cannot be read.
-fn note(
+/// Marks the local ports that match `is_affected` as outdated because `resource` cannot be read.
+fn mark_outdated(
     outdated: &mut BTreeMap<Uuid, String>,
-    what: &str,
+    resource: &str,
     plan: &Plan,
-    is_concerned: impl Fn(Uuid, &Port) -> bool,
+    is_affected: impl Fn(Uuid, &Port) -> bool,
 ) {
     for net in plan.nets.values() {
         let ports = net.plugs.keys().filter_map(|id| Some((*id, net.network.ports.get(id)?)));
-        for (id, _) in ports.filter(|(id, port)| is_concerned(*id, port)) {
+        for (id, _) in ports.filter(|(id, port)| is_affected(*id, port)) {
             outdated.entry(id).or_insert_with(|| {
-                format!("this node runs an older version and cannot read {what} as it is now, so that stays as it was")
+                format!("this node runs an older version and cannot read {resource} as it is now, so that stays as it was")
             });
         }
     }

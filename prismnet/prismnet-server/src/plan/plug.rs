@@ -9,58 +9,59 @@ use ipnet::IpNet;
 use prismnet_fabric::{Mac, Vni};
 use uuid::Uuid;
 
-use super::topology::{Topology, everywhere};
+use super::topology::{Topology, default_prefix};
 use crate::metadata::records::{PlugRecord, PortRecord, RouteRecord};
 
-/// A port that is plugged in here.
+/// A port attached on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Plug {
+pub(crate) struct LocalPort {
     pub(crate) network: Vni,
-    /// What the machine's end of it is called.
+    /// The name of the host-side interface.
     pub(crate) device: String,
-    /// Who gets the other end.
-    pub(crate) place: PlugRecord,
+    /// The guest side: a namespace, a TAP device or the node itself.
+    pub(crate) attachment: PlugRecord,
     pub(crate) mac: Mac,
     pub(crate) mtu: u16,
     pub(crate) bandwidth_mbps: Option<u32>,
-    /// Its own addresses, each with the length of its subnet's prefix.
+    /// The fixed addresses, each with its subnet's prefix length.
     pub(crate) addresses: BTreeSet<IpNet>,
-    /// To whom it sends what is for others.
+    /// The guest's routes, from destination to next hop.
     pub(crate) routes: BTreeMap<IpNet, IpAddr>,
 }
 
-impl Plug {
-    /// `None`: the port is plugged in elsewhere, or nowhere.
-    pub(super) fn new(id: Uuid, port: &PortRecord, machine: &str, outline: &Topology) -> Option<Self> {
-        let place = match port.alias {
+impl LocalPort {
+    /// Returns `None` if the port is not attached on `node`.
+    pub(super) fn new(id: Uuid, port: &PortRecord, node: &str, topology: &Topology) -> Option<Self> {
+        let attachment = match port.alias {
             Some(address) => {
                 PlugRecord::Host { index: prismnet_proto::hosts::alias_interface(address)?, address }
             }
-            None => port.binding.as_ref().filter(|binding| binding.machine == machine)?.plug.clone(),
+            None => port.binding.as_ref().filter(|binding| binding.machine == node)?.plug.clone(),
         };
-        let (mut addresses, mut routes) = (BTreeSet::new(), BTreeMap::new());
-        for own in &port.addresses {
-            let Some(subnet) = outline.subnets.get(&own.subnet) else { continue };
-            addresses.extend(IpNet::new(own.address, subnet.cidr.prefix_len()));
+        let mut addresses = BTreeSet::new();
+        let mut routes = BTreeMap::new();
+        for fixed in &port.addresses {
+            let Some(subnet) = topology.subnets.get(&fixed.subnet) else { continue };
+            addresses.extend(IpNet::new(fixed.address, subnet.cidr.prefix_len()));
             for RouteRecord { destination, next_hop } in &subnet.routes {
                 routes.entry(destination.trunc()).or_insert(*next_hop);
             }
-            if let Some(gateway) = subnet.gateway.filter(|gateway| *gateway != own.address) {
-                routes.entry(everywhere(gateway)).or_insert(gateway);
+            if let Some(gateway) = subnet.gateway.filter(|gateway| *gateway != fixed.address) {
+                routes.entry(default_prefix(gateway)).or_insert(gateway);
             }
         }
-        let device = match &place {
+        let device = match &attachment {
             PlugRecord::Tap { device: Some(device), .. } => device.clone(),
             PlugRecord::Tap { device: None, .. } | PlugRecord::Namespace { .. } | PlugRecord::Host { .. } => {
-                device_of(id)
+                default_device_name(id)
             }
         };
         Some(Self {
-            network: outline.vni,
+            network: topology.vni,
             device,
-            place,
+            attachment,
             mac: port.mac,
-            mtu: outline.mtu,
+            mtu: topology.mtu,
             bandwidth_mbps: port.bandwidth_mbps,
             addresses,
             routes,
@@ -68,7 +69,8 @@ impl Plug {
     }
 }
 
-/// What a port's interface is called: `pn`, and the last 12 digits of its id. The first ones say when it was made, and are those of others as well.
-fn device_of(port: Uuid) -> String {
+/// Returns `pn` followed by the last 12 hex digits of the port's ID. The leading digits are a timestamp and
+/// are not unique.
+fn default_device_name(port: Uuid) -> String {
     format!("pn{:012x}", port.as_u128() & 0xffff_ffff_ffff)
 }

@@ -1,6 +1,7 @@
 //! Compiles the security rules of local ports for the kernel. Pure.
 //!
-//! Ports that are in the same security groups share their rows. These name other sets of groups and no members, so one more member changes none.
+//! Ports with the same set of security groups share table rows. Rows refer to other group sets rather than to
+//! their members, so adding a member changes no row.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,51 +18,67 @@ use uuid::Uuid;
 use super::groups::{ENTRIES_MAX, Groups};
 
 /// A set of security groups.
-pub(super) type Set = BTreeSet<Uuid>;
+pub(super) type GroupSet = BTreeSet<Uuid>;
 
-/// The sets that ports here are in.
-pub(super) type Sets = BTreeMap<Set, Arc<Allowed>>;
+/// The compiled rules of the group sets that local ports use.
+pub(super) type CompiledSets = BTreeMap<GroupSet, Arc<CompiledSet>>;
 
-/// What a set allows.
+/// The compiled rules of one group set.
 #[derive(Debug)]
-pub(super) struct Allowed {
+pub(super) struct CompiledSet {
     pub(super) part: Part,
     pub(super) rows: Arc<Rows>,
     /// Rules were left out, so the set allows less than it should.
     pub(super) is_too_large: bool,
-    /// What the rows were made of: the groups, and the sets that their rules are about.
+    /// The inputs of the compilation: the groups, and the remote sets that their rules match.
     groups: Vec<Arc<Group>>,
-    others: BTreeSet<Set>,
+    remote_sets: BTreeSet<GroupSet>,
 }
 
-/// What those of the `sets` allow that are true: ports here are in them. What they have allowed `before`, and allow still, is the same object.
-pub(super) fn next(before: &Sets, sets: &BTreeMap<&Set, bool>, groups: &Groups, fabric: &Fabric) -> Sets {
-    let mut members: BTreeMap<Uuid, Vec<&Set>> = BTreeMap::new();
+/// Compiles the group sets that have local ports, which `sets` maps to `true`. Unchanged results are reused
+/// from `previous`.
+pub(super) fn compile(
+    previous: &CompiledSets,
+    sets: &BTreeMap<&GroupSet, bool>,
+    groups: &Groups,
+    fabric: &Fabric,
+) -> CompiledSets {
+    let mut sets_by_group: BTreeMap<Uuid, Vec<&GroupSet>> = BTreeMap::new();
     for set in sets.keys().copied() {
         for group in set {
-            members.entry(*group).or_default().push(set);
+            sets_by_group.entry(*group).or_default().push(set);
         }
     }
-    let allowed = |set: &Set| {
-        let known = set.iter().filter_map(|group| groups.all.get(group));
-        let remotes = known.clone().flat_map(|known| &known.remotes);
-        let others = remotes.filter_map(|group| members.get(group)).flatten();
-        let others: BTreeSet<Set> = others.copied().cloned().collect();
-        let is_truncated = known.clone().any(|known| known.is_truncated);
-        let groups: Vec<Arc<Group>> = known.map(|known| Arc::clone(&known.group)).collect();
-        let are_same = |before: &&Arc<Allowed>| {
-            before.others == others
-                && before.groups.len() == groups.len()
-                && before.groups.iter().zip(&groups).all(|(before, now)| Arc::ptr_eq(before, now))
+    let compile_set = |set: &GroupSet| {
+        let resolved = set.iter().filter_map(|group| groups.all.get(group));
+        let remotes = resolved.clone().flat_map(|resolved| &resolved.remotes);
+        let remote_sets = remotes.filter_map(|group| sets_by_group.get(group)).flatten();
+        let remote_sets: BTreeSet<GroupSet> = remote_sets.copied().cloned().collect();
+        let is_truncated = resolved.clone().any(|resolved| resolved.is_truncated);
+        let groups: Vec<Arc<Group>> = resolved.map(|resolved| Arc::clone(&resolved.group)).collect();
+        let is_unchanged = |previous: &&Arc<CompiledSet>| {
+            previous.remote_sets == remote_sets
+                && previous.groups.len() == groups.len()
+                && previous
+                    .groups
+                    .iter()
+                    .zip(&groups)
+                    .all(|(previous, current)| Arc::ptr_eq(previous, current))
         };
-        if let Some(same) = before.get(set).filter(are_same) {
-            return Arc::clone(same);
+        if let Some(unchanged) = previous.get(set).filter(is_unchanged) {
+            return Arc::clone(unchanged);
         }
-        let rows = fabric.bounded_set_rows(set, &others, ENTRIES_MAX);
+        let rows = fabric.bounded_set_rows(set, &remote_sets, ENTRIES_MAX);
         let is_too_large = is_truncated || rows.is_none();
         let rows = Arc::new(rows.unwrap_or_default());
-        Arc::new(Allowed { part: Part::Set(set_number(Some(set))), rows, is_too_large, groups, others })
+        Arc::new(CompiledSet {
+            part: Part::Set(set_number(Some(set))),
+            rows,
+            is_too_large,
+            groups,
+            remote_sets,
+        })
     };
-    let here = sets.iter().filter(|(_, is_here)| **is_here).map(|(set, _)| *set);
-    here.map(|set| (set.clone(), allowed(set))).collect()
+    let local_sets = sets.iter().filter(|(_, is_local)| **is_local).map(|(set, _)| *set);
+    local_sets.map(|set| (set.clone(), compile_set(set))).collect()
 }

@@ -7,16 +7,16 @@ use std::{
 
 use prismnet_fabric::{blocks, rows::Block};
 
-/// The machines, seen from this one.
+/// This node's view of the cluster's nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Site {
-    /// What this machine is called.
+    /// This node's name.
     pub(super) name: String,
-    /// Where it gets packets from others.
+    /// This node's tunnel endpoint.
     pub(super) address: IpAddr,
-    /// The same of all machines, by their names.
+    /// The tunnel endpoints of all nodes, by name.
     pub(super) hosts: BTreeMap<String, IpAddr>,
-    /// Which ports of shared addresses the others give out.
+    /// The blocks of source NAT ports that other nodes allocate from.
     pub(super) blocks: BTreeMap<u32, Block>,
 }
 
@@ -25,21 +25,21 @@ impl Site {
         Self { name, address, hosts: BTreeMap::new(), blocks: BTreeMap::new() }
     }
 
-    /// The site with these machines; `None`: it has no others already.
+    /// Returns a copy with the given nodes, or `None` if they are unchanged.
     pub(super) fn next(&self, hosts: &BTreeMap<String, IpAddr>) -> Option<Self> {
         (self.hosts != *hosts).then(|| {
             let next = Self { hosts: hosts.clone(), ..self.clone() };
-            Self { blocks: blocks(next.address, &next.others()), ..next }
+            Self { blocks: blocks(next.address, &next.peer_addresses()), ..next }
         })
     }
 
-    pub(super) fn address_of(&self, machine: &str) -> Option<IpAddr> {
-        if machine == self.name { Some(self.address) } else { self.hosts.get(machine).copied() }
+    pub(super) fn address_of(&self, node: &str) -> Option<IpAddr> {
+        if node == self.name { Some(self.address) } else { self.hosts.get(node).copied() }
     }
 
-    /// Where all others get packets, and send them from.
-    pub(super) fn others(&self) -> BTreeSet<IpAddr> {
-        let others = self.hosts.iter().filter(|(name, _)| **name != self.name);
-        others.map(|(_, address)| *address).filter(|address| *address != self.address).collect()
+    /// Returns the tunnel endpoints of all other nodes.
+    pub(super) fn peer_addresses(&self) -> BTreeSet<IpAddr> {
+        let peers = self.hosts.iter().filter(|(name, _)| **name != self.name);
+        peers.map(|(_, address)| *address).filter(|address| *address != self.address).collect()
     }
 }

@@ -1,6 +1,6 @@
-//! Networks without their ports: where they answer themselves, and where their packets go on. Pure.
+//! Networks without their ports: gateway addresses, routes and floating IPs. Pure.
 //!
-//! All of it is made anew when a network, a subnet, a router or a floating IP has changed, which is rare.
+//! All topologies are rebuilt when a network, subnet, router or floating IP changes, which is rare.
 
 mod routers;
 
@@ -27,34 +27,35 @@ use crate::{
 pub(crate) struct Topology {
     pub(crate) vni: Vni,
     pub(crate) mtu: u16,
-    /// Where names of its ports are; empty: in the cloud's own domain.
+    /// The DNS domain of the ports' names. If empty, the cloud's domain is used.
     pub(crate) dns_domain: String,
     pub(super) is_enabled: bool,
-    /// Nobody writes down which flows its ports have.
+    /// Flow logging is disabled.
     pub(super) is_unrecorded: bool,
-    /// What it is a part of; `None`: it is the cloud's own.
+    /// The underlying physical network, or `None` for an overlay network.
     pub(crate) physical: Option<PhysicalRecord>,
     pub(crate) subnets: BTreeMap<Uuid, Arc<SubnetRecord>>,
-    /// Where the network answers itself.
+    /// Gateway addresses that the data plane responds on.
     pub(super) gateways: BTreeSet<IpAddr>,
     pub(super) routes: BTreeMap<IpNet, Hop>,
     pub(super) floats: BTreeMap<IpAddr, Float>,
-    /// Ports at whose addresses the network answers, since they are those of routers.
-    pub(super) routers: BTreeSet<Uuid>,
-    /// Ports that are there only so that nobody else gets their addresses.
-    pub(super) holders: BTreeSet<Uuid>,
+    /// Router ports. The data plane responds on their addresses.
+    pub(super) router_ports: BTreeSet<Uuid>,
+    /// Ports that exist only to reserve the addresses of floating IPs.
+    pub(super) floating_ip_ports: BTreeSet<Uuid>,
     /// Every node has a port in it.
     pub(super) has_hosts: bool,
-    /// The gateways outside that routers' routes lead to; `None`: the usual one, or a neighbour.
+    /// The external next hops of routers' static routes, by destination. `None` means the default gateway or
+    /// an on-link destination.
     pub(crate) next_hops: BTreeMap<IpNet, Option<IpAddr>>,
-    /// Of an external network: the networks that are reached from it without NAT.
+    /// For an external network: the networks that are reachable from it without NAT.
     pub(crate) routed: BTreeSet<Vni>,
 }
 
-/// The outlines of all networks, and what they were made of.
+/// The topologies of all networks, and the records that they were built from.
 #[derive(Debug, Default)]
 pub(super) struct Topologies {
-    /// By the networks' ids.
+    /// Keyed by network ID.
     pub(super) all: BTreeMap<Uuid, Arc<Topology>>,
     networks: Records<NetworkRecord>,
     subnets: Records<SubnetRecord>,
@@ -62,8 +63,8 @@ pub(super) struct Topologies {
     pub(super) floating_ips: Records<FloatingIpRecord>,
 }
 
-/// What stands for all addresses of an address's family.
-pub(super) fn everywhere(address: IpAddr) -> IpNet {
+/// Returns `0.0.0.0/0` or `::/0`, depending on the family of `address`.
+pub(super) fn default_prefix(address: IpAddr) -> IpNet {
     let unspecified: IpAddr = match address {
         IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
@@ -72,14 +73,14 @@ pub(super) fn everywhere(address: IpAddr) -> IpNet {
 }
 
 impl Topologies {
-    /// Those after these; the same ones where nothing has changed.
-    pub(super) fn next(&self, wanted: &DesiredState) -> Self {
-        let DesiredState { networks, subnets, routers, floating_ips, .. } = wanted;
-        let is_same = self.networks.is(networks)
-            && self.subnets.is(subnets)
-            && self.routers.is(routers)
-            && self.floating_ips.is(floating_ips);
-        let all = if is_same { self.all.clone() } else { self.made(wanted) };
+    /// Builds the topologies for `desired`, reusing the unchanged ones.
+    pub(super) fn next(&self, desired: &DesiredState) -> Self {
+        let DesiredState { networks, subnets, routers, floating_ips, .. } = desired;
+        let is_unchanged = self.networks.ptr_eq(networks)
+            && self.subnets.ptr_eq(subnets)
+            && self.routers.ptr_eq(routers)
+            && self.floating_ips.ptr_eq(floating_ips);
+        let all = if is_unchanged { self.all.clone() } else { self.rebuild(desired) };
         Self {
             all,
             networks: networks.clone(),
@@ -89,34 +90,32 @@ impl Topologies {
         }
     }
 
-    fn made(&self, wanted: &DesiredState) -> BTreeMap<Uuid, Arc<Topology>> {
-        let mut all: BTreeMap<Uuid, Topology> =
-            wanted.networks.iter().map(|(id, record)| (*id, Topology::new(record))).collect();
-        for (id, subnet) in wanted.subnets.iter() {
-            if let Some(outline) = all.get_mut(&subnet.network) {
-                outline.add(*id, subnet);
+    fn rebuild(&self, desired: &DesiredState) -> BTreeMap<Uuid, Arc<Topology>> {
+        let mut topologies: BTreeMap<Uuid, Topology> =
+            desired.networks.iter().map(|(id, record)| (*id, Topology::new(record))).collect();
+        for (id, subnet) in desired.subnets.iter() {
+            if let Some(topology) = topologies.get_mut(&subnet.network) {
+                topology.add_subnet(*id, subnet);
             }
         }
-        for router in wanted.routers.values() {
-            routers::connect(router, wanted, &mut all);
+        for router in desired.routers.values() {
+            routers::connect(router, desired, &mut topologies);
         }
-        for (id, _) in wanted.networks.iter().filter(|(_, record)| record.has_nat) {
-            all.entry(Uuid::nil()).or_insert_with(Topology::nat);
-            if let Some(outline) = all.get_mut(id) {
-                outline
-                    .routes
-                    .entry(everywhere(NAT_HOST))
-                    .or_insert(Hop::Outside { network: NAT_NETWORK, from: Some(NAT_GUESTS) });
+        for (id, _) in desired.networks.iter().filter(|(_, record)| record.has_nat) {
+            topologies.entry(Uuid::nil()).or_insert_with(Topology::nat);
+            if let Some(topology) = topologies.get_mut(id) {
+                let nat_hop = Hop::Outside { network: NAT_NETWORK, from: Some(NAT_GUESTS) };
+                topology.routes.entry(default_prefix(NAT_HOST)).or_insert(nat_hop);
             }
         }
-        for floating in wanted.floating_ips.values() {
-            add_float(floating, wanted, &mut all);
+        for floating_ip in desired.floating_ips.values() {
+            add_floating_ip(floating_ip, desired, &mut topologies);
         }
-        let same = |(id, outline): (Uuid, Topology)| {
-            let before = self.all.get(&id).filter(|before| ***before == outline);
-            (id, before.cloned().unwrap_or_else(|| Arc::new(outline)))
+        let reuse_unchanged = |(id, topology): (Uuid, Topology)| {
+            let previous = self.all.get(&id).filter(|previous| ***previous == topology);
+            (id, previous.cloned().unwrap_or_else(|| Arc::new(topology)))
         };
-        all.into_iter().map(same).collect()
+        topologies.into_iter().map(reuse_unchanged).collect()
     }
 }
 
@@ -134,31 +133,33 @@ impl Topology {
         }
     }
 
-    /// The external network whose uplink is the node's own IP stack. That knows what fits from there on.
+    /// Returns the external network whose uplink is the node's own IP stack. Its MTU is unlimited because the
+    /// stack enforces the real one.
     fn nat() -> Self {
         Self {
             vni: NAT_NETWORK,
             mtu: u16::MAX,
             is_enabled: true,
             gateways: [NAT_GUESTS].into(),
-            routes: [(everywhere(NAT_HOST), Hop::Outside { network: NAT_NETWORK, from: Some(NAT_HOST) })]
+            routes: [(default_prefix(NAT_HOST), Hop::Outside { network: NAT_NETWORK, from: Some(NAT_HOST) })]
                 .into(),
             ..Self::default()
         }
     }
 
-    fn add(&mut self, id: Uuid, subnet: &Arc<SubnetRecord>) {
+    fn add_subnet(&mut self, id: Uuid, subnet: &Arc<SubnetRecord>) {
         if self.physical.is_some() {
-            // Whom nobody here is lives outside, and so does the gateway.
+            // The gateway and all addresses without a port are on the LAN.
             let network = self.vni;
-            let outside = |next| Hop::Outside { network, from: next };
+            let outside = |next_hop| Hop::Outside { network, from: next_hop };
             self.routes.insert(subnet.cidr.trunc(), outside(None));
-            self.routes.extend(subnet.gateway.map(|gateway| (everywhere(gateway), outside(Some(gateway)))));
+            self.routes
+                .extend(subnet.gateway.map(|gateway| (default_prefix(gateway), outside(Some(gateway)))));
         } else {
             self.gateways.extend(subnet.gateway);
         }
         for RouteRecord { destination, next_hop } in &subnet.routes {
-            // Guests send everything to the network, which has to know the route as well.
+            // Guests send all frames to the network's MAC address, so the data plane needs the route too.
             if subnet.cidr.contains(next_hop) && subnet.gateway != Some(*next_hop) {
                 self.routes.insert(destination.trunc(), Hop::Port(*next_hop));
             }
@@ -167,14 +168,18 @@ impl Topology {
     }
 }
 
-fn add_float(floating: &FloatingIpRecord, wanted: &DesiredState, all: &mut BTreeMap<Uuid, Topology>) {
-    let target = floating.target.and_then(|target| {
-        let is_on = wanted.routers.get(&target.router).is_none_or(|router| router.is_enabled);
-        let network = all.get(&wanted.network_of(target.port)?)?.vni;
-        is_on.then_some(Float { network, address: target.address })
+fn add_floating_ip(
+    floating_ip: &FloatingIpRecord,
+    desired: &DesiredState,
+    topologies: &mut BTreeMap<Uuid, Topology>,
+) {
+    let target = floating_ip.target.and_then(|target| {
+        let is_router_enabled = desired.routers.get(&target.router).is_none_or(|router| router.is_enabled);
+        let network = topologies.get(&desired.network_of(target.port)?)?.vni;
+        is_router_enabled.then_some(Float { network, address: target.address })
     });
-    if let Some(external) = all.get_mut(&floating.network) {
-        external.holders.insert(floating.holder);
-        external.floats.extend(target.map(|target| (floating.address, target)));
+    if let Some(external) = topologies.get_mut(&floating_ip.network) {
+        external.floating_ip_ports.insert(floating_ip.holder);
+        external.floats.extend(target.map(|target| (floating_ip.address, target)));
     }
 }

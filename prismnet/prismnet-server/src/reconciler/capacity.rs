@@ -1,6 +1,7 @@
-//! Decides which rows are left out when a table of the program would overflow. Pure.
+//! Decides which rows to omit when an eBPF table would overflow. Pure.
 //!
-//! The project with the most rows in that table loses some. Rows only allow traffic, so a missing one denies it.
+//! Rows are taken from the project that has the most in that table. Rows only allow traffic, so omitting one
+//! fails closed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,15 +26,16 @@ pub(super) fn fit<'a>(
         let owners = owners();
         let mut projects: BTreeMap<&str, (usize, Vec<Part>)> = BTreeMap::new();
         for (part, rows) in parts.iter().filter(|(_, rows)| size(rows) > 0) {
-            let whole = if let Part::Ports(vni, _) = part { Part::Network(*vni) } else { *part };
-            let Some(owner) = owners.get(&whole) else { continue };
-            let (used, own) = projects.entry(owner).or_default();
+            let owner_key = if let Part::Ports(vni, _) = part { Part::Network(*vni) } else { *part };
+            let Some(owner) = owners.get(&owner_key) else { continue };
+            let (used, project_parts) = projects.entry(owner).or_default();
             *used += size(rows);
-            own.push(*part);
+            project_parts.push(*part);
         }
         while total > capacity
-            && let Some((project, (used, own))) = projects.iter_mut().max_by_key(|(_, (used, _))| *used)
-            && let Some(rows) = own.pop().and_then(|part| parts.remove(&part))
+            && let Some((project, (used, project_parts))) =
+                projects.iter_mut().max_by_key(|(_, (used, _))| *used)
+            && let Some(rows) = project_parts.pop().and_then(|part| parts.remove(&part))
         {
             *used -= size(&rows);
             total -= size(&rows);

@@ -1,4 +1,4 @@
-//! Packets that the program has dropped, by why, for Prometheus.
+//! Prometheus counters for packets dropped by the eBPF program, by reason.
 
 use std::{
     fmt,
@@ -15,19 +15,20 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter},
 };
 
-/// Clones are of the same numbers.
+/// Clones share the same counters.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Drops(Arc<[AtomicU64; REASONS.len()]>);
+pub(super) struct DropCounters(Arc<[AtomicU64; REASONS.len()]>);
 
-impl Drops {
+impl DropCounters {
     pub(super) fn set(&self, counts: [u64; REASONS.len()]) {
-        self.0.iter().zip(counts).for_each(|(place, count)| place.store(count, Relaxed));
+        self.0.iter().zip(counts).for_each(|(counter, count)| counter.store(count, Relaxed));
     }
 }
 
-impl Collector for Drops {
+impl Collector for DropCounters {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (name, help) = ("prismnet_dropped_packets", "Dropped packets, by reason");
+        let name = "prismnet_dropped_packets";
+        let help = "Dropped packets, by reason";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for ((_, reason), count) in REASONS.iter().zip(&*self.0) {
             let count = ConstCounter::new(count.load(Relaxed));
@@ -44,23 +45,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn manual_says_what_to_do_about_each_reason() {
+    fn manual_documents_every_drop_reason() {
         let manual = include_str!("../../../../docs/guides/prismnet.md");
         for (_, reason) in REASONS {
-            let is_told = |line: &str| line.starts_with("| `") && line.contains(&format!("`{reason}`"));
-            assert!(manual.lines().any(is_told), "{reason}");
+            let documents_reason =
+                |line: &str| line.starts_with("| `") && line.contains(&format!("`{reason}`"));
+            assert!(manual.lines().any(documents_reason), "{reason}");
         }
     }
 
     #[test]
-    fn dashboard_shows_them() {
+    fn dashboard_uses_drop_metric() {
         let mut registry = Registry::default();
-        registry.register_collector(Box::new(Drops::default()));
+        registry.register_collector(Box::new(DropCounters::default()));
         let mut text = String::new();
         encode(&mut text, &registry).unwrap();
-        let named =
+        let metric_names =
             text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split('{').next());
         let dashboard = include_str!("../../../../nix/monitoring/prismnet-dashboard.json");
-        assert_eq!(named.filter(|name| dashboard.contains(name)).count(), REASONS.len());
+        assert_eq!(metric_names.filter(|name| dashboard.contains(name)).count(), REASONS.len());
     }
 }

@@ -1,7 +1,7 @@
-//! Puts right what somebody else has changed in the program's tables.
+//! Repairs external modifications of the eBPF tables.
 //!
-//! To find that takes as long as there are rows, so another thread looks for it, and no port waits. Only if it has found something, all else waits until
-//! that is right again.
+//! An inspection takes time proportional to the number of rows, so it runs on a separate thread and does not
+//! delay port changes. The reconciler blocks only to repair a difference that was found.
 
 use std::{
     thread::{self, JoinHandle},
@@ -11,49 +11,49 @@ use std::{
 use photon_runtime::errors::chain;
 use prismnet_ebpf::{Error, Inspector, Kernel};
 
-/// Between two looks.
-const EVERY: Duration = Duration::from_secs(5);
+const INSPECTION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Whether the tables were right, or why nobody knows.
-type Found = Result<bool, String>;
+/// Whether the tables matched the desired rows, or why the inspection failed.
+type InspectionResult = Result<bool, String>;
 
 #[derive(Debug)]
-pub(super) struct Guard {
-    /// When the last look began.
-    began: Instant,
-    look: Option<JoinHandle<(Inspector, Found)>>,
+pub(super) struct TableGuard {
+    /// When the last inspection started.
+    started_at: Instant,
+    inspection: Option<JoinHandle<(Inspector, InspectionResult)>>,
 }
 
-impl Guard {
+impl TableGuard {
     pub(super) fn new() -> Self {
-        Self { began: Instant::now(), look: None }
+        Self { started_at: Instant::now(), inspection: None }
     }
 
-    /// Acts on what was found, and has somebody look again when it is time.
-    pub(super) fn tend(&mut self, kernel: &mut Kernel) {
-        let ended = self.look.take_if(|look| look.is_finished());
-        let tended = match ended.map(JoinHandle::join) {
-            // What was applied meanwhile may be all that it has found. The next look knows.
-            Some(Ok((look, Ok(false)))) if kernel.is_as_in(&look) => repair(kernel),
-            Some(Ok((_, Err(why)))) => return untold(&why),
-            _ => self.begin(kernel),
+    /// Handles the result of a finished inspection, or starts a new one if it is due.
+    pub(super) fn poll(&mut self, kernel: &mut Kernel) {
+        let finished = self.inspection.take_if(|thread| thread.is_finished());
+        let result = match finished.map(JoinHandle::join) {
+            // Changes applied during the inspection can look like damage. In that case, wait for the next
+            // inspection.
+            Some(Ok((inspector, Ok(false)))) if kernel.is_unchanged_since(&inspector) => repair(kernel),
+            Some(Ok((_, Err(message)))) => return log_inspection_error(&message),
+            _ => self.start_inspection_if_due(kernel),
         };
-        if let Err(error) = tended {
-            untold(&chain(&error).to_string());
+        if let Err(error) = result {
+            log_inspection_error(&chain(&error).to_string());
         }
     }
 
-    fn begin(&mut self, kernel: &mut Kernel) -> Result<(), Error> {
-        if self.look.is_some() || self.began.elapsed() < EVERY {
+    fn start_inspection_if_due(&mut self, kernel: &mut Kernel) -> Result<(), Error> {
+        if self.inspection.is_some() || self.started_at.elapsed() < INSPECTION_INTERVAL {
             return Ok(());
         }
-        self.began = Instant::now();
-        if let Some(look) = kernel.look()? {
-            let work = move || {
-                let found = look.is_right().map_err(|error| chain(&error).to_string());
-                (look, found)
+        self.started_at = Instant::now();
+        if let Some(inspector) = kernel.begin_inspection()? {
+            let inspect = move || {
+                let result = inspector.is_right().map_err(|error| chain(&error).to_string());
+                (inspector, result)
             };
-            self.look = Some(thread::Builder::new().name("look".to_owned()).spawn(work)?);
+            self.inspection = Some(thread::Builder::new().name("look".to_owned()).spawn(inspect)?);
         }
         Ok(())
     }
@@ -67,6 +67,6 @@ fn repair(kernel: &mut Kernel) -> Result<(), Error> {
     Ok(())
 }
 
-fn untold(why: &str) {
-    tracing::warn!(error = why, "cannot inspect the eBPF maps");
+fn log_inspection_error(message: &str) {
+    tracing::warn!(error = message, "cannot inspect the eBPF maps");
 }

@@ -1,4 +1,4 @@
-//! Writes down where this machine gets packets from others. That stays while the machine is away, since its ports stay as well.
+//! Publishes this node's tunnel endpoint. The record is kept while the node is down, as its ports are.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -9,15 +9,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     config::NodeConfig,
-    devices::survey,
+    devices::inspect_host,
     metadata::{ServiceStore, records::HostRecord},
 };
 
-/// Between two looks at whether the record is still there, and right. Somebody may have thought that the machine is gone for good.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often the record is checked. An operator may have deleted it, assuming that the node would not return.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the record as soon as the store is there.
-pub(super) async fn tell(
+/// Keeps the node's record up to date once the store is open.
+pub(super) async fn publish(
     key: String,
     address: IpAddr,
     config: NodeConfig,
@@ -25,26 +25,28 @@ pub(super) async fn tell(
     takeover: Takeover,
     draining: CancellationToken,
 ) {
-    let keeps = async {
+    let refresh_loop = async {
         store.opened().await;
         let _turn = takeover.turn().await;
         let mut links = None;
         loop {
             // After a failed survey, the node's other addresses must stay closed.
-            links = survey(address, &config).ok().or(links);
-            if let Err(error) = write(&key, &HostRecord { address, links: links.clone() }, &store).await {
+            links = inspect_host(address, &config).ok().or(links);
+            if let Err(error) =
+                write_if_changed(&key, &HostRecord { address, links: links.clone() }, &store).await
+            {
                 tracing::warn!(error = %chain(&error), "could not publish this node's tunnel address");
             }
-            sleep(LOOK_EVERY).await;
+            sleep(REFRESH_INTERVAL).await;
         }
     };
-    draining.run_until_cancelled(keeps).await;
+    draining.run_until_cancelled(refresh_loop).await;
 }
 
-/// Only this machine writes its record, so there is nothing to compare.
-async fn write(key: &str, record: &HostRecord, store: &ServiceStore) -> Result<(), StoreError> {
-    let before = photon_records::read::<HostRecord>(store, key).await;
-    if before.is_ok_and(|before| before.is_some_and(|(_, before)| before == *record)) {
+/// The write is unconditional because only this node writes its record.
+async fn write_if_changed(key: &str, record: &HostRecord, store: &ServiceStore) -> Result<(), StoreError> {
+    let stored = photon_records::read::<HostRecord>(store, key).await;
+    if stored.is_ok_and(|stored| stored.is_some_and(|(_, stored)| stored == *record)) {
         return Ok(());
     }
     let writes = vec![Write::Put { key: key.to_owned(), value: encode(record)? }];

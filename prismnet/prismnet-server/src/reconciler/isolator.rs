@@ -22,7 +22,7 @@ use crate::{
     budget::{Budget, Budgets, Ledger, Usage},
     config::NodeConfig,
     desired_state::Shared,
-    devices::{Arranged, conntrack, survey},
+    devices::{DeviceState, conntrack, inspect_host},
     metadata::records::{HostRecord, PlugRecord},
     plan::Plan,
 };
@@ -41,13 +41,13 @@ pub(super) struct Isolator {
     budget_notice: Condition,
     /// This node as last surveyed. The stored record lags, and does not change without the database.
     host: HostRecord,
-    surveyed: Option<Instant>,
+    surveyed_at: Option<Instant>,
     access: Shared<AccessState>,
     budgets: Shared<Budgets>,
     /// Compiled exceptions by project.
     exceptions: BTreeMap<String, (SetNumber, Arc<Rows>)>,
     /// The account numbers of the projects on this node.
-    numbers: BTreeMap<Arc<String>, u32>,
+    account_numbers: BTreeMap<Arc<String>, u32>,
     /// The previous reading, for rates.
     accounts: (Instant, BTreeMap<u32, Account>),
 }
@@ -60,11 +60,11 @@ impl Isolator {
             notice,
             budget_notice,
             host: HostRecord { address, links: None },
-            surveyed: None,
+            surveyed_at: None,
             access: Shared::default(),
             budgets: Shared::default(),
             exceptions: BTreeMap::new(),
-            numbers: BTreeMap::new(),
+            account_numbers: BTreeMap::new(),
             accounts: (Instant::now(), BTreeMap::new()),
         }
     }
@@ -75,18 +75,18 @@ impl Isolator {
         node: &str,
         config: &NodeConfig,
         plan: &Plan,
-        arranged: &Arranged,
+        device_state: &DeviceState,
         is_settled: bool,
     ) {
-        let has_new_access = self.survey(config) || !self.access.is(&plan.access);
+        let has_new_access = self.survey(config) || !self.access.ptr_eq(&plan.access);
         if has_new_access {
             self.access = plan.access.clone();
             self.compile_access(node);
         }
-        if has_new_access || !is_settled || !self.budgets.is(&plan.budgets) {
+        if has_new_access || !is_settled || !self.budgets.ptr_eq(&plan.budgets) {
             self.budgets = plan.budgets.clone();
             let budgets = self.effective_budgets(plan);
-            self.compile_ports(plan, arranged, &budgets);
+            self.compile_ports(plan, device_state, &budgets);
             self.ledger.set_budgets(budgets);
         }
         if plan.access.policy.is_closed || plan.fabric.networks.is_empty() {
@@ -104,11 +104,11 @@ impl Isolator {
 
     /// Returns whether the node's addresses or routes have changed.
     fn survey(&mut self, config: &NodeConfig) -> bool {
-        if self.surveyed.is_some_and(|time| time.elapsed() < SURVEY_INTERVAL) {
+        if self.surveyed_at.is_some_and(|time| time.elapsed() < SURVEY_INTERVAL) {
             return false;
         }
-        self.surveyed = Some(Instant::now());
-        match survey(self.host.address, config) {
+        self.surveyed_at = Some(Instant::now());
+        match inspect_host(self.host.address, config) {
             Ok(links) => self.host.links.replace(links) != self.host.links,
             Err(error) => {
                 tracing::warn!(%error, "could not read the node's addresses and routes");
@@ -138,7 +138,8 @@ impl Isolator {
         self.isolation.closed_through_nodes = access.closed_through_nodes;
     }
 
-    /// Adds the limits of this node's legacy projects to the stored budgets, and reports the first such project.
+    /// Adds the limits of this node's legacy projects to the stored budgets, and reports the first such
+    /// project.
     fn effective_budgets(&self, plan: &Plan) -> Shared<Budgets> {
         let policy = &plan.access.policy;
         let projects: BTreeSet<_> = plan.plugs().filter_map(|(id, _)| plan.projects.get(&id)).collect();
@@ -159,15 +160,15 @@ impl Isolator {
         budgets
     }
 
-    fn compile_ports(&mut self, plan: &Plan, arranged: &Arranged, budgets: &Budgets) {
-        // The other half is the host's own.
+    fn compile_ports(&mut self, plan: &Plan, device_state: &DeviceState, budgets: &Budgets) {
+        // The other half is reserved for the host.
         let host_flows_shared = conntrack::capacity().map_or(u32::MAX, |capacity| capacity / 2);
         self.isolation.ports.clear();
         for (id, plug) in plan.plugs() {
-            let Some(device) = arranged.here.devices.get(&id) else { continue };
+            let Some(device) = device_state.local.devices.get(&id) else { continue };
             let project = plan.projects.get(&id);
             let mut policy = PortPolicy::default();
-            if matches!(plug.place, PlugRecord::Host { .. }) {
+            if matches!(plug.attachment, PlugRecord::Host { .. }) {
                 policy.kind = if project.is_some() { PortKind::Vip } else { PortKind::Host };
             }
             if let Some(project) = project {
@@ -177,8 +178,10 @@ impl Isolator {
                     self.exceptions.get(project.as_str()).or_else(|| self.exceptions.get(ALL_PROJECTS));
                 let bandwidths = plug.bandwidth_mbps.into_iter().chain([limit(Budget::Bandwidth)]);
                 policy.exceptions = exceptions.map_or(0, |(number, _)| *number);
-                policy.account =
-                    *self.numbers.entry(Arc::clone(project)).or_insert_with(|| account_number(project));
+                policy.account = *self
+                    .account_numbers
+                    .entry(Arc::clone(project))
+                    .or_insert_with(|| account_number(project));
                 policy.flows_max = limit(Budget::Flows);
                 policy.host_flows_max = limit(Budget::Nat);
                 let is_unlimited = Budget::Nat.limit(budgets) == u64::MAX;
@@ -191,14 +194,13 @@ impl Isolator {
     }
 
     /// Copies the kernel's counters to the ledger.
-    pub(super) fn count(&mut self, accounts: BTreeMap<u32, Account>) {
-        let (time, earlier) = &self.accounts;
+    pub(super) fn record_usage(&mut self, accounts: BTreeMap<u32, Account>) {
+        let (time, previous) = &self.accounts;
         let elapsed_ms = u64::try_from(time.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
-        for (project, number) in &self.numbers {
+        for (project, number) in &self.account_numbers {
             let account = accounts.get(number).copied().unwrap_or_default();
-            let packets = account
-                .service_packets
-                .saturating_sub(earlier.get(number).unwrap_or(&account).service_packets);
+            let previous_packets = previous.get(number).unwrap_or(&account).service_packets;
+            let packets = account.service_packets.saturating_sub(previous_packets);
             for (budget, used, drops) in [
                 (Budget::Flows, account.flows, account.flow_drops),
                 (Budget::Nat, account.host_flows, account.host_flow_drops),
@@ -208,13 +210,14 @@ impl Isolator {
                 self.ledger.set(project, budget, Usage { used, drops });
             }
         }
-        self.numbers.retain(|_, number| accounts.contains_key(number));
-        self.ledger.prune(|project| self.numbers.contains_key(project));
+        self.account_numbers.retain(|_, number| accounts.contains_key(number));
+        self.ledger.prune(|project| self.account_numbers.contains_key(project));
         self.accounts = (Instant::now(), accounts);
     }
 }
 
-/// A nonzero number that is the same after a restart, because flows refer to it. Tenants cannot choose project IDs.
+/// A nonzero number that is the same after a restart, because flows refer to it. Tenants cannot choose
+/// project IDs.
 fn account_number(project: &str) -> u32 {
     let hash = digest(&SHA256, project.as_bytes());
     hash.as_ref().first_chunk().map_or(1, |bytes| u32::from_be_bytes(*bytes).max(1))

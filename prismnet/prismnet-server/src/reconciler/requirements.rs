@@ -10,83 +10,88 @@ use prismnet_fabric::{Hop, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
 use crate::{
-    devices::{DeviceErrors, DeviceSpecs, Outside, Purpose, TO_NAT},
+    devices::{DeviceErrors, DeviceSpecs, NAT_LINK, Purpose, Uplink},
     plan::{Plan, Topology},
 };
 
-/// What the machine is to have. `physical` are the interfaces by which it gets to networks that are there without the cloud, by their names.
-pub(super) fn wishes(plan: &Plan, physical: &BTreeMap<String, String>) -> DeviceSpecs {
-    let outside = |outline: &Topology| {
-        if outline.vni == NAT_NETWORK {
+/// Returns the devices that the node needs. `physical` maps physical network names to the node's interfaces.
+pub(super) fn device_specs(plan: &Plan, physical: &BTreeMap<String, String>) -> DeviceSpecs {
+    let uplink_for = |topology: &Topology| {
+        if topology.vni == NAT_NETWORK {
             return Some((
                 NAT_NETWORK,
-                Outside { physical: "NAT".to_owned(), interface: Some(TO_NAT.to_owned()), vlan: None },
+                Uplink { physical: "NAT".to_owned(), interface: Some(NAT_LINK.to_owned()), vlan: None },
             ));
         }
-        let record = outline.physical.as_ref()?;
-        let outside = Outside {
+        let record = topology.physical.as_ref()?;
+        let uplink = Uplink {
             physical: record.name.clone(),
             interface: physical.get(&record.name).cloned(),
-            vlan: record.vlan.map(|number| (number, format!("pnv{:08x}", outline.vni))),
+            vlan: record.vlan.map(|number| (number, format!("pnv{:08x}", topology.vni))),
         };
-        Some((outline.vni, outside))
+        Some((topology.vni, uplink))
     };
     DeviceSpecs {
         plugs: plan.plugs().map(|(id, plug)| (id, Arc::clone(plug))).collect(),
-        outsides: plan.needed.values().filter_map(|(outline, _)| outside(outline)).collect(),
+        uplinks: plan.needed.values().filter_map(|(topology, _)| uplink_for(topology)).collect(),
         ..DeviceSpecs::default()
     }
 }
 
-/// The ports that do not work here, and why.
+/// Returns the local ports that have failed, each with the reason.
 pub(super) fn failures(plan: &Plan, errors: &DeviceErrors) -> BTreeMap<Uuid, String> {
     let mut failures = plan.outdated.clone();
     for (purpose, error) in errors {
-        let why = chain(error).to_string();
+        let reason = chain(error).to_string();
         match purpose {
             Purpose::Port(id) => {
-                failures.insert(*id, why);
+                failures.insert(*id, reason);
             }
-            // Without others, there is nobody to exchange packets with.
-            Purpose::Overlay if plan.machines.is_empty() => {}
-            // Without the services, guests are not told their addresses.
-            Purpose::Overlay | Purpose::Services => note(&mut failures, plan, &why, |_| true),
-            Purpose::Outside(vni) => {
-                let concerned = led_to(plan, *vni);
-                note(&mut failures, plan, &why, |network| concerned.contains(&network));
+            // A single node does not need the overlay.
+            Purpose::Overlay if plan.peers.is_empty() => {}
+            // Without the services, guests cannot get their addresses by DHCP.
+            Purpose::Overlay | Purpose::Services => mark_failed(&mut failures, plan, &reason, |_| true),
+            Purpose::Uplink(vni) => {
+                let affected = networks_routed_through(plan, *vni);
+                mark_failed(&mut failures, plan, &reason, |network| affected.contains(&network));
             }
         }
     }
     failures
 }
 
-/// The networks whose packets go outside by an external one, which may be that one itself.
-fn led_to(plan: &Plan, external: Vni) -> BTreeSet<Vni> {
-    let leads = |hop: &Hop| matches!(hop, Hop::Outside { network, .. } if *network == external);
+/// Returns the networks that have a route through `external`, possibly including `external` itself.
+fn networks_routed_through(plan: &Plan, external: Vni) -> BTreeSet<Vni> {
+    let uses_external = |hop: &Hop| matches!(hop, Hop::Outside { network, .. } if *network == external);
     let networks = plan.fabric.networks.iter();
-    networks.filter(|(_, network)| network.routes.values().any(leads)).map(|(vni, _)| *vni).collect()
+    networks.filter(|(_, network)| network.routes.values().any(uses_external)).map(|(vni, _)| *vni).collect()
 }
 
-/// Says so of all ports here whose networks are concerned, unless there is something else to say.
-fn note(failures: &mut BTreeMap<Uuid, String>, plan: &Plan, why: &str, is_concerned: impl Fn(Vni) -> bool) {
-    for (id, _) in plan.plugs().filter(|(_, plug)| is_concerned(plug.network)) {
-        failures.entry(id).or_insert_with(|| why.to_owned());
+/// Records `reason` for all local ports in affected networks, unless they already have an error.
+fn mark_failed(
+    failures: &mut BTreeMap<Uuid, String>,
+    plan: &Plan,
+    reason: &str,
+    is_affected: impl Fn(Vni) -> bool,
+) {
+    for (id, _) in plan.plugs().filter(|(_, plug)| is_affected(plug.network)) {
+        failures.entry(id).or_insert_with(|| reason.to_owned());
     }
 }
 
-/// Logs what is new, once for all ports of which it is to be said.
-pub(super) fn log(before: &BTreeMap<Uuid, String>, now: &BTreeMap<Uuid, String>) {
-    let mut new: BTreeMap<&str, Vec<Uuid>> = BTreeMap::new();
-    for (id, why) in now.iter().filter(|(id, why)| before.get(*id) != Some(*why)) {
-        new.entry(why).or_default().push(*id);
+/// Logs new failures, once per reason, and the number of recovered ports.
+pub(super) fn log_changes(previous: &BTreeMap<Uuid, String>, current: &BTreeMap<Uuid, String>) {
+    let mut new_failures: BTreeMap<&str, Vec<Uuid>> = BTreeMap::new();
+    for (id, why) in current.iter().filter(|(id, why)| previous.get(*id) != Some(*why)) {
+        new_failures.entry(why).or_default().push(*id);
     }
-    for (why, ports) in new {
+    for (why, ports) in new_failures {
         let port = ports.first().map(Uuid::to_string);
         tracing::warn!(port, ports = ports.len(), why, "ports do not work here");
     }
-    let well = before.keys().filter(|id| !now.contains_key(*id)).count();
-    if well > 0 {
-        tracing::info!(ports = well, "ports that did not work here do so now, or are gone");
+    let recovered = previous.keys().filter(|id| !current.contains_key(*id)).count();
+    if recovered > 0 {
+        tracing::info!(ports = recovered, "ports that did not work here do so now, or are gone");
     }
 }
 
@@ -103,34 +108,35 @@ mod tests {
     };
 
     #[test]
-    fn port_that_is_plugged_in_elsewhere_takes_nothing_here() {
-        let (mut cloud, physical) = (Cloud::new(), BTreeMap::new());
-        let network = cloud.network(1, "10.0.0.0/24");
-        cloud.port(network, "10.0.0.5", "host-1");
-        let before = wishes(cloud.next(), &physical);
-        cloud.port(network, "10.0.0.6", "host-2");
-        assert!(wishes(cloud.next(), &physical).are(&before));
-        cloud.port(network, "10.0.0.7", "host-1");
-        assert!(!wishes(cloud.next(), &physical).are(&before));
+    fn remote_port_needs_no_local_device() {
+        let mut cloud = Cloud::new();
+        let physical = BTreeMap::new();
+        let network = cloud.add_network(1, "10.0.0.0/24");
+        cloud.add_port(network, "10.0.0.5", "host-1");
+        let before = device_specs(cloud.replan(), &physical);
+        cloud.add_port(network, "10.0.0.6", "host-2");
+        assert!(device_specs(cloud.replan(), &physical).is_same_as(&before));
+        cloud.add_port(network, "10.0.0.7", "host-1");
+        assert!(!device_specs(cloud.replan(), &physical).is_same_as(&before));
     }
 
     #[test]
-    fn way_outside_is_missed_by_whoever_needs_it() {
+    fn uplink_error_fails_only_dependent_ports() {
         let mut cloud = Cloud::new();
-        let (network, subnet) = cloud.network(1, "192.168.1.0/24");
+        let (network, subnet) = cloud.add_network(1, "192.168.1.0/24");
         let physical = Some(PhysicalRecord { name: "office".to_owned(), vlan: Some(100) });
         let record = NetworkRecord { physical, ..examples::network(1) };
         cloud.put(&keys::object(Kind::Network, "shop", network), &record);
-        let port = cloud.port((network, subnet), "192.168.1.5", "host-1");
-        let other = cloud.network(2, "10.0.0.0/24");
-        cloud.port(other, "10.0.0.5", "host-1");
-        let plan = cloud.next();
-        let wishes = wishes(plan, &BTreeMap::from([("office".to_owned(), "eth1".to_owned())]));
-        let outside = &wishes.outsides[&1];
-        assert_eq!(outside.interface.as_deref(), Some("eth1"));
-        assert_eq!(outside.vlan, Some((100, "pnv00000001".to_owned())));
-        assert_eq!((wishes.plugs.len(), wishes.outsides.len()), (2, 1));
-        let errors = DeviceErrors::from([(Purpose::Outside(1), DeviceError::NoWayOut("office".to_owned()))]);
+        let port = cloud.add_port((network, subnet), "192.168.1.5", "host-1");
+        let other = cloud.add_network(2, "10.0.0.0/24");
+        cloud.add_port(other, "10.0.0.5", "host-1");
+        let plan = cloud.replan();
+        let specs = device_specs(plan, &BTreeMap::from([("office".to_owned(), "eth1".to_owned())]));
+        let uplink = &specs.uplinks[&1];
+        assert_eq!(uplink.interface.as_deref(), Some("eth1"));
+        assert_eq!(uplink.vlan, Some((100, "pnv00000001".to_owned())));
+        assert_eq!((specs.plugs.len(), specs.uplinks.len()), (2, 1));
+        let errors = DeviceErrors::from([(Purpose::Uplink(1), DeviceError::NoUplink("office".to_owned()))]);
         let failures = failures(plan, &errors);
         assert!(failures.len() == 1 && failures[&port].contains("node.physical"), "{failures:?}");
     }

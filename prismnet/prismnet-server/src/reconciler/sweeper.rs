@@ -17,7 +17,7 @@ use prismnet_proto::hosts::alias_interface;
 
 use crate::{
     devices::{
-        Arranged, DeviceSpecs,
+        DeviceSpecs, DeviceState,
         conntrack::{self, Connection},
     },
     metadata::records::PlugRecord,
@@ -36,23 +36,25 @@ pub(super) struct Sweeper {
 
 impl Sweeper {
     /// Starts a sweep in another thread, if one is due.
-    pub(super) fn tend(
+    pub(super) fn sweep_if_due(
         &mut self,
         kernel: &Kernel,
         specs: &DeviceSpecs,
-        arranged: &Arranged,
+        device_state: &DeviceState,
     ) -> io::Result<()> {
         let is_due = match &self.last {
             Some((start, thread)) => start.elapsed() >= INTERVAL && thread.is_finished(),
-            None => specs.outsides.contains_key(&NAT_NETWORK) || !arranged.vips.is_empty(),
+            None => specs.uplinks.contains_key(&NAT_NETWORK) || !device_state.vips.is_empty(),
         };
         if !is_due || conntrack::capacity().is_none() {
             return Ok(());
         }
-        let vips = arranged.vips.values().filter_map(|id| {
+        let vips = device_state.vips.values().filter_map(|id| {
             let plug = specs.plugs.get(id)?;
-            let PlugRecord::Host { address: alias, .. } = plug.place else { return None };
-            Some((alias, (arranged.here.devices.get(id)?.interface, plug.addresses.first()?.addr())))
+            let PlugRecord::Host { address: alias, .. } = plug.attachment else { return None };
+            let interface = device_state.local.devices.get(id)?.interface;
+            let address = plug.addresses.first()?.addr();
+            Some((alias, (interface, address)))
         });
         let vips: Vips = vips.collect();
         let flows = kernel.flow_table().map_err(io::Error::other)?;

@@ -14,127 +14,141 @@ use prismnet_fabric::{
 };
 use uuid::Uuid;
 
-use crate::{devices::Arranged, plan::Plan};
+use crate::{devices::DeviceState, plan::Plan};
 
-/// What the tables say. What does not change is the same object.
+/// The desired table contents, cached so that unchanged rows keep their `Arc`.
 #[derive(Debug, Default)]
 pub(super) struct Tables {
-    machine: Arc<Rows>,
-    networks: BTreeMap<Vni, Known>,
+    node_rows: Arc<Rows>,
+    networks: BTreeMap<Vni, NetworkRows>,
 }
 
-/// The rows of a network, and what they were made of.
+/// The rows of a network, and the inputs that they were built from.
 #[derive(Debug)]
-struct Known {
+struct NetworkRows {
     network: Arc<Network>,
-    /// `None`: all addresses matter.
+    /// The addresses that need rows, or `None` for all.
     targets: Option<BTreeSet<IpAddr>>,
-    own: Arc<Rows>,
-    /// By the id of the first port of each sheet.
-    ports: BTreeMap<Uuid, Arc<KnownPorts>>,
+    base_rows: Arc<Rows>,
+    /// Keyed by the ID of each chunk's first port.
+    ports: BTreeMap<Uuid, Arc<PortRows>>,
 }
 
-/// The same of some of its ports.
+/// The rows of one chunk of a network's ports, and their inputs.
 #[derive(Debug)]
-struct KnownPorts {
-    sheet: Chunk<Port>,
-    /// Those here that have such ids.
+struct PortRows {
+    chunk: Chunk<Port>,
+    /// The local devices whose port IDs are in the chunk's range.
     devices: BTreeMap<Uuid, Device>,
     rows: Arc<Rows>,
 }
 
-/// Interfaces of the machine's own that the program has to know.
-fn roles(arranged: &Arranged) -> BTreeMap<Role, u32> {
-    let roles = [(Role::Overlay, arranged.overlay), (Role::Services, arranged.services)];
+/// Returns the node's overlay and service interfaces, by role.
+fn roles(device_state: &DeviceState) -> BTreeMap<Role, u32> {
+    let roles = [(Role::Overlay, device_state.overlay), (Role::Services, device_state.services)];
     roles.into_iter().filter_map(|(role, interface)| Some((role, interface?))).collect()
 }
 
-/// Where the program is to run, by interfaces.
-pub(super) fn hooks(arranged: &Arranged) -> BTreeMap<u32, Hook> {
-    let own = roles(arranged).into_iter().map(|(role, interface)| {
+/// Returns the eBPF hook to attach to each interface.
+pub(super) fn hooks(device_state: &DeviceState) -> BTreeMap<u32, Hook> {
+    let node_hooks = roles(device_state).into_iter().map(|(role, interface)| {
         let hook = match role {
             Role::Overlay => Hook::Overlay,
             Role::Services => Hook::Services,
         };
         (interface, hook)
     });
-    let outsides = arranged.here.outsides.values().map(|interface| (*interface, Hook::Outside));
-    let guests = arranged.here.devices.values().map(|device| (device.interface, Hook::Guest));
-    let vips = arranged.vips.keys().map(|interface| (*interface, Hook::Vip));
-    own.chain(outsides).chain(guests).chain(vips).collect()
+    let uplinks = device_state.local.outsides.values().map(|interface| (*interface, Hook::Outside));
+    let guests = device_state.local.devices.values().map(|device| (device.interface, Hook::Guest));
+    let vips = device_state.vips.keys().map(|interface| (*interface, Hook::Vip));
+    node_hooks.chain(uplinks).chain(guests).chain(vips).collect()
 }
 
 impl Tables {
-    /// What the tables are to say from now on.
-    pub(super) fn next(&mut self, plan: &Plan, arranged: &Arranged) -> BTreeMap<Part, Arc<Rows>> {
-        let (machines, blocks) = (plan.tunnels(), plan.blocks().clone());
-        let mut machine = Rows { interfaces: roles(arranged), machines, blocks, ..Rows::default() };
-        machine.describe_node(arranged.addresses.iter().copied(), plan.successor(), arranged.vxlan_port);
-        for (vni, (outline, _)) in &plan.needed {
-            outline.next_hops.iter().for_each(|(to, gateway)| machine.add_next_hop(*vni, *to, *gateway));
+    /// Rebuilds the rows whose inputs have changed and returns the desired rows of all parts.
+    pub(super) fn update(&mut self, plan: &Plan, device_state: &DeviceState) -> BTreeMap<Part, Arc<Rows>> {
+        let tunnel_endpoints = plan.tunnel_endpoints();
+        let blocks = plan.blocks().clone();
+        let mut node_rows =
+            Rows { interfaces: roles(device_state), machines: tunnel_endpoints, blocks, ..Rows::default() };
+        node_rows.describe_node(
+            device_state.addresses.iter().copied(),
+            plan.successor(),
+            device_state.vxlan_port,
+        );
+        for (vni, (topology, _)) in &plan.needed {
+            topology
+                .next_hops
+                .iter()
+                .for_each(|(destination, gateway)| node_rows.add_next_hop(*vni, *destination, *gateway));
         }
-        if *self.machine != machine {
-            self.machine = Arc::new(machine);
+        if *self.node_rows != node_rows {
+            self.node_rows = Arc::new(node_rows);
         }
         let mut next = BTreeMap::new();
         for (vni, (_, net)) in &plan.needed {
-            next.insert(*vni, self.network(*vni, &net.network, None, &arranged.here));
+            next.insert(*vni, self.build_network_rows(*vni, &net.network, None, &device_state.local));
         }
         for (vni, (net, targets)) in &plan.targets {
-            next.insert(*vni, self.network(*vni, &net.network, Some(targets), &arranged.here));
+            next.insert(
+                *vni,
+                self.build_network_rows(*vni, &net.network, Some(targets), &device_state.local),
+            );
         }
         self.networks = next;
-        let networks = self.networks.iter().flat_map(|(vni, known)| known.parts(*vni));
+        let networks = self.networks.iter().flat_map(|(vni, cached)| cached.parts(*vni));
         let parts = plan.rules().chain(networks).map(|(part, rows)| (part, Arc::clone(rows)));
-        parts.chain([(Part::Machine, Arc::clone(&self.machine))]).collect()
+        parts.chain([(Part::Machine, Arc::clone(&self.node_rows))]).collect()
     }
 
-    fn network(
+    fn build_network_rows(
         &self,
         vni: Vni,
         network: &Arc<Network>,
         targets: Option<&BTreeSet<IpAddr>>,
-        here: &LocalState,
-    ) -> Known {
-        let before = self.networks.get(&vni);
-        let wanted = |mut rows: Rows| {
+        local: &LocalState,
+    ) -> NetworkRows {
+        let previous = self.networks.get(&vni);
+        let retain_targets = |mut rows: Rows| {
             if let Some(targets) = targets {
                 rows.endpoints.retain(|(_, address), _| targets.contains(address));
             }
             rows
         };
-        let own = wanted(network.own_rows(vni, here));
-        let same = before.map(|before| &before.own).filter(|before| ***before == own);
-        let own = same.cloned().unwrap_or_else(|| Arc::new(own));
-        // Whatever else is new in the network, the rows of its ports do not depend on that.
-        let alike = before.filter(|before| {
-            before.targets.as_ref() == targets
-                && before.network.is_enabled == network.is_enabled
-                && before.network.is_unrecorded == network.is_unrecorded
+        let base_rows = retain_targets(network.own_rows(vni, local));
+        let unchanged =
+            previous.map(|previous| &previous.base_rows).filter(|previous| ***previous == base_rows);
+        let base_rows = unchanged.cloned().unwrap_or_else(|| Arc::new(base_rows));
+        // Port rows depend only on these properties of the network.
+        let reusable = previous.filter(|previous| {
+            previous.targets.as_ref() == targets
+                && previous.network.is_enabled == network.is_enabled
+                && previous.network.is_unrecorded == network.is_unrecorded
         });
         let mut ports = BTreeMap::new();
-        for sheet in network.ports.sheets() {
-            let (Some((first, _)), Some((last, _))) = (sheet.first(), sheet.last()) else { continue };
-            let devices = here.devices.range(*first..=*last);
-            let is_same = |known: &&Arc<KnownPorts>| {
-                Arc::ptr_eq(&known.sheet, sheet) && known.devices.iter().eq(devices.clone())
+        for chunk in network.ports.chunks() {
+            let (Some((first, _)), Some((last, _))) = (chunk.first(), chunk.last()) else { continue };
+            let devices = local.devices.range(*first..=*last);
+            let is_unchanged = |cached: &&Arc<PortRows>| {
+                Arc::ptr_eq(&cached.chunk, chunk) && cached.devices.iter().eq(devices.clone())
             };
-            let known = alike.and_then(|before| before.ports.get(first)).filter(is_same).cloned();
-            let new = || KnownPorts {
-                sheet: Arc::clone(sheet),
+            let cached =
+                reusable.and_then(|previous| previous.ports.get(first)).filter(is_unchanged).cloned();
+            let build = || PortRows {
+                chunk: Arc::clone(chunk),
                 devices: devices.clone().map(|(id, device)| (*id, *device)).collect(),
-                rows: Arc::new(wanted(network.port_rows(vni, sheet, here))),
+                rows: Arc::new(retain_targets(network.port_rows(vni, chunk, local))),
             };
-            ports.insert(*first, known.unwrap_or_else(|| Arc::new(new())));
+            ports.insert(*first, cached.unwrap_or_else(|| Arc::new(build())));
         }
-        Known { network: Arc::clone(network), targets: targets.cloned(), own, ports }
+        NetworkRows { network: Arc::clone(network), targets: targets.cloned(), base_rows, ports }
     }
 }
 
-impl Known {
+impl NetworkRows {
     fn parts(&self, vni: Vni) -> impl Iterator<Item = (Part, &Arc<Rows>)> {
-        let ports = self.ports.iter().map(move |(first, known)| (Part::Ports(vni, *first), &known.rows));
-        iter::once((Part::Network(vni), &self.own)).chain(ports)
+        let ports = self.ports.iter().map(move |(first, cached)| (Part::Ports(vni, *first), &cached.rows));
+        iter::once((Part::Network(vni), &self.base_rows)).chain(ports)
     }
 }
 
@@ -144,24 +158,24 @@ mod tests {
     use crate::plan::examples::Cloud;
 
     #[test]
-    fn only_what_has_changed_is_made_anew() {
+    fn only_changed_parts_are_rebuilt() {
         let mut cloud = Cloud::new();
-        let networks = [1, 2].map(|vni| cloud.network(vni, "10.0.0.0/24"));
-        let ports = networks.map(|network| cloud.port(network, "10.0.0.5", "host-1"));
-        let mut arranged = Arranged { overlay: Some(2), services: Some(6), ..Arranged::default() };
+        let networks = [1, 2].map(|vni| cloud.add_network(vni, "10.0.0.0/24"));
+        let ports = networks.map(|network| cloud.add_port(network, "10.0.0.5", "host-1"));
+        let mut device_state = DeviceState { overlay: Some(2), services: Some(6), ..DeviceState::default() };
         for (id, interface) in ports.into_iter().zip([3, 4]) {
-            arranged.here.devices.insert(id, Device { interface, is_namespace: true });
+            device_state.local.devices.insert(id, Device { interface, is_namespace: true });
         }
         let mut tables = Tables::default();
-        let before = tables.next(cloud.next(), &arranged);
+        let before = tables.update(cloud.replan(), &device_state);
         let parts: BTreeSet<_> = before.keys().copied().collect();
         let expected = [Part::Machine, Part::Network(1), Part::Ports(1, ports[0]), Part::Ports(2, ports[1])];
-        // Both ports are in the same groups, which are none.
+        // Both ports share the empty set of security groups.
         assert!(parts.len() == 6 && expected.iter().all(|part| parts.contains(part)), "{parts:?}");
-        assert_eq!(hooks(&arranged).into_keys().collect::<Vec<_>>(), [2, 3, 4, 6]);
-        // The first port gets another interface, since somebody has deleted the one that it had.
-        arranged.here.devices.insert(ports[0], Device { interface: 5, is_namespace: true });
-        let after = tables.next(cloud.next(), &arranged);
+        assert_eq!(hooks(&device_state).into_keys().collect::<Vec<_>>(), [2, 3, 4, 6]);
+        // The first port's interface was deleted and recreated with a new index.
+        device_state.local.devices.insert(ports[0], Device { interface: 5, is_namespace: true });
+        let after = tables.update(cloud.replan(), &device_state);
         let changed = after.iter().filter(|(part, rows)| !Arc::ptr_eq(rows, &before[*part]));
         assert_eq!(changed.map(|(part, _)| *part).collect::<Vec<_>>(), [Part::Ports(1, ports[0])]);
     }

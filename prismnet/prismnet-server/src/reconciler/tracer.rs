@@ -1,4 +1,5 @@
-//! Traces test packets through the eBPF program for the API. Nobody gets such a packet, and nothing changes by it.
+//! Traces test packets through the eBPF program for the API. Test packets are not delivered and change no
+//! state.
 
 use std::net::IpAddr;
 
@@ -7,31 +8,31 @@ use prismnet_fabric::Vni;
 use tokio::sync::{mpsc, oneshot};
 use uuid::Uuid;
 
-/// So many may wait. People ask seldom.
-const WAITING_MAX: usize = 16;
+/// A short queue is enough because traces are rare.
+const QUEUE_CAPACITY: usize = 16;
 
-/// Where packets can be tried. Clones are of the same.
+/// A handle for submitting trace requests. Clones share one queue.
 #[derive(Debug, Clone)]
-pub(crate) struct Tracer(mpsc::Sender<Attempt>);
+pub(crate) struct Tracer(mpsc::Sender<TraceJob>);
 
-/// By which way a packet comes to the machine.
+/// How a test packet enters the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
-    /// A port sends it.
+pub(crate) enum PacketOrigin {
+    /// Sent by a local port.
     Sent(Uuid),
-    /// The machine with this address sends it for a network.
+    /// Received through the overlay from the node with this address, on this VNI.
     Received(IpAddr, Vni),
 }
 
-/// A packet that is to be tried.
+/// A request to trace one packet.
 #[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) way: Way,
+pub(super) struct TraceJob {
+    pub(super) origin: PacketOrigin,
     pub(super) frame: Vec<u8>,
-    pub(super) answer: oneshot::Sender<Result<TestRun, TraceError>>,
+    pub(super) reply: oneshot::Sender<Result<TestRun, TraceError>>,
 }
 
-/// Why a packet was not tried.
+/// The reason why a packet could not be traced.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TraceError {
     #[error("port {0} does not work on this node; `photon net port show {0}` says why")]
@@ -41,24 +42,21 @@ pub(crate) enum TraceError {
     #[error("the kernel could not run the test packet")]
     Kernel(#[from] prismnet_ebpf::Error),
     #[error("the process is shutting down")]
-    Ending,
+    ShuttingDown,
 }
 
 impl Tracer {
-    /// With where the attempts arrive.
-    pub(super) fn new() -> (Self, mpsc::Receiver<Attempt>) {
-        let (sender, attempts) = mpsc::channel(WAITING_MAX);
-        (Self(sender), attempts)
+    /// Returns the handle and the receiving end of its queue.
+    pub(super) fn new() -> (Self, mpsc::Receiver<TraceJob>) {
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        (Self(sender), receiver)
     }
 
-    /// What would become of a frame.
-    ///
-    /// # Errors
-    /// It cannot be tried.
-    pub(crate) async fn run(&self, way: Way, frame: Vec<u8>) -> Result<TestRun, TraceError> {
-        let (answer, answered) = oneshot::channel();
-        let attempt = Attempt { way, frame, answer };
-        self.0.send(attempt).await.map_err(|_unsent| TraceError::Ending)?;
-        answered.await.map_err(|_dropped| TraceError::Ending)?
+    /// Runs a frame through the eBPF program and returns the verdict.
+    pub(crate) async fn run(&self, origin: PacketOrigin, frame: Vec<u8>) -> Result<TestRun, TraceError> {
+        let (reply, response) = oneshot::channel();
+        let job = TraceJob { origin, frame, reply };
+        self.0.send(job).await.map_err(|_unsent| TraceError::ShuttingDown)?;
+        response.await.map_err(|_dropped| TraceError::ShuttingDown)?
     }
 }

@@ -1,4 +1,5 @@
-//! One look at everything: what is wanted, what there is, and what has to be done.
+//! One reconciliation pass: compares the plan with the node's devices and eBPF tables and applies the
+//! differences.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,49 +18,49 @@ use uuid::Uuid;
 use super::{
     announcer::Announcer,
     capacity,
-    drops::Drops,
-    guard::Guard,
+    drops::DropCounters,
+    guard::TableGuard,
     isolator::Isolator,
     requirements,
     sweeper::Sweeper,
     tables::{self, Tables},
-    tracer::{Attempt, TraceError, Way},
+    tracer::{PacketOrigin, TraceError, TraceJob},
 };
 use crate::{
     config::NodeConfig,
-    devices::{Arranged, DeviceErrors, DeviceSpecs, Devices, LinkEvents, Purpose, ServiceNamespace},
+    devices::{DeviceErrors, DeviceSpecs, DeviceState, Devices, LinkEvents, Purpose, ServiceNamespace},
     flows::Recorder,
     metadata::records::PlugRecord,
     plan::Plan,
-    reports::Reports,
+    reports::StatusReporter,
     services::GuestDirectory,
 };
 
-/// Between two looks at whether news of interfaces were lost.
-const READ_EVERY: Duration = Duration::from_secs(30);
-/// Between two times that others are told how many packets were dropped.
-const COUNT_EVERY: Duration = Duration::from_secs(10);
-/// Between two attempts to load the program, which takes a tenth of a second.
-const LOAD_AGAIN: Duration = Duration::from_secs(5);
+/// How often all interfaces are re-read, in case link events were lost.
+const LINK_RESYNC_INTERVAL: Duration = Duration::from_secs(30);
+/// How often drop counts and usage are published in the node's status.
+const COUNTER_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// The delay between attempts to load the eBPF program. Each attempt takes about 100 ms.
+const LOAD_RETRY_DELAY: Duration = Duration::from_secs(5);
 const TRUNCATED: &str =
     "the project has more rules, routes or addresses than fit on this node, and some are not in effect";
 
-/// Changes the kernel.
+/// Applies plans to the kernel.
 #[derive(Debug)]
 pub(super) struct Worker {
-    machine: String,
-    /// Where the program is kept.
-    folder: PathBuf,
+    node_name: String,
+    /// The bpffs directory where the program is pinned.
+    pin_dir: PathBuf,
     config: NodeConfig,
     announcer: Announcer,
-    /// What `photon status` says of the uplinks.
+    /// The health of the uplinks, shown by `photon status`.
     condition: Condition,
-    /// Where guests are answered, and who they are.
-    room: Option<Arc<ServiceNamespace>>,
+    /// The network namespace in which the guest services listen.
+    service_namespace: Option<Arc<ServiceNamespace>>,
     guests: watch::Sender<Arc<GuestDirectory>>,
-    reports: Reports,
+    reports: StatusReporter,
     recorder: Recorder,
-    drops: Drops,
+    drops: DropCounters,
     devices: Option<Devices>,
     kernel: Option<Kernel>,
     tables: Tables,
@@ -67,51 +68,51 @@ pub(super) struct Worker {
     sweeper: Sweeper,
     /// Projects whose rows do not all fit into the tables.
     truncated: BTreeSet<String>,
-    /// Where the program runs.
+    /// The attached hooks, by interface index.
     hooks: BTreeMap<u32, Hook>,
     plan: Option<Arc<Plan>>,
-    wishes: DeviceSpecs,
-    /// The interfaces, if all of them are as they are wanted. `None`: they have to be looked at.
-    settled: Option<Arranged>,
-    /// When the program could not be loaded, and why.
-    unloaded: Option<(Instant, String)>,
-    guard: Guard,
-    read: Instant,
-    counted: Instant,
-    /// What the log says of ports that do not work.
-    told: BTreeMap<Uuid, String>,
+    device_specs: DeviceSpecs,
+    /// The device state, if it matches `device_specs`. `None` forces the devices to be reconciled.
+    settled: Option<DeviceState>,
+    /// The time and message of the last failure to load the program.
+    load_failure: Option<(Instant, String)>,
+    guard: TableGuard,
+    links_read_at: Instant,
+    counters_reported_at: Instant,
+    /// The port failures that have already been logged.
+    logged_failures: BTreeMap<Uuid, String>,
 }
 
-/// Why nothing more could be done.
+/// An error that aborts a reconciliation pass.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ReconcileError {
     #[error("the node's interfaces cannot be changed")]
     Devices(#[from] io::Error),
     #[error("could not configure the eBPF data path")]
     Kernel(#[from] prismnet_ebpf::Error),
-    /// The words of an attempt that was made a moment ago.
+    /// The message of a recent load failure, repeated until the next attempt.
     #[error("{0}")]
-    Unloaded(String),
+    RecentLoadFailure(String),
 }
 
 impl Worker {
     pub(super) fn new(
-        machine: String,
+        node_name: String,
         (config, announcer, condition): (NodeConfig, Announcer, Condition),
-        (room, guests): (Option<Arc<ServiceNamespace>>, watch::Sender<Arc<GuestDirectory>>),
-        (reports, recorder): (Reports, Recorder),
-        drops: Drops,
+        (service_namespace, guests): (Option<Arc<ServiceNamespace>>, watch::Sender<Arc<GuestDirectory>>),
+        (reports, recorder): (StatusReporter, Recorder),
+        drops: DropCounters,
         isolator: Isolator,
     ) -> Self {
-        // The kernel takes no dots in these names.
-        let folder = PathBuf::from(super::PINS).join(machine.replace('.', "_"));
+        // bpffs does not allow dots in names.
+        let pin_dir = PathBuf::from(super::PIN_DIR).join(node_name.replace('.', "_"));
         Self {
-            machine,
-            folder,
+            node_name,
+            pin_dir,
             config,
             announcer,
             condition,
-            room,
+            service_namespace,
             guests,
             reports,
             recorder,
@@ -124,198 +125,212 @@ impl Worker {
             truncated: BTreeSet::new(),
             hooks: BTreeMap::new(),
             plan: None,
-            wishes: DeviceSpecs::default(),
+            device_specs: DeviceSpecs::default(),
             settled: None,
-            unloaded: None,
-            guard: Guard::new(),
-            read: Instant::now(),
-            counted: Instant::now(),
-            told: BTreeMap::new(),
+            load_failure: None,
+            guard: TableGuard::new(),
+            links_read_at: Instant::now(),
+            counters_reported_at: Instant::now(),
+            logged_failures: BTreeMap::new(),
         }
     }
 
-    /// Makes everything as it is wanted, as far as that is possible, and tells how it is then. `is_due`: what nobody tells of may have changed as
-    /// well.
-    pub(super) fn step(&mut self, plan: &Arc<Plan>, news: LinkEvents, is_due: bool) {
-        // The empty plan at the beginning says nothing of the ports that there are.
+    /// Applies the plan as far as possible and reports the result. `is_due` requests a periodic pass, which
+    /// also detects changes that raise no event.
+    pub(super) fn step(&mut self, plan: &Arc<Plan>, link_events: LinkEvents, is_due: bool) {
+        // Do not apply the initial empty plan: it would remove existing ports.
         if plan.version == Version::ABSENT {
             return;
         }
-        let is_known = self.plan.as_ref().is_some_and(|known| Arc::ptr_eq(known, plan));
-        // Most news are of what was done here.
-        let is_new = self.devices.as_ref().is_none_or(|devices| devices.is_new(&news));
-        if is_known && !is_due && !is_new {
+        let is_same_plan = self.plan.as_ref().is_some_and(|previous| Arc::ptr_eq(previous, plan));
+        // Most link events are caused by the worker's own changes.
+        let has_link_changes =
+            self.devices.as_ref().is_none_or(|devices| devices.is_changed_by(&link_events));
+        if is_same_plan && !is_due && !has_link_changes {
             return;
         }
-        let mut is_other = is_due || is_new;
-        if !is_known {
-            let wishes = DeviceSpecs {
-                room: self.room.clone(),
+        let mut devices_dirty = is_due || has_link_changes;
+        if !is_same_plan {
+            let device_specs = DeviceSpecs {
+                service_namespace: self.service_namespace.clone(),
                 vxlan_port: self.config.vxlan_port,
-                ..requirements::wishes(plan, &self.config.physical)
+                ..requirements::device_specs(plan, &self.config.physical)
             };
-            // Most changes are of ports that are plugged in elsewhere.
-            is_other |= !wishes.are(&self.wishes);
-            (self.wishes, self.plan) = (wishes, Some(Arc::clone(plan)));
+            // Most changes concern ports on other nodes.
+            devices_dirty |= !device_specs.is_same_as(&self.device_specs);
+            self.device_specs = device_specs;
+            self.plan = Some(Arc::clone(plan));
         }
-        if is_other {
+        if devices_dirty {
             self.settled = None;
         }
-        let mut failures = match self.work(plan, news, is_due) {
-            Ok(found) => {
-                let shared = found.iter().filter(
+        let mut failures = match self.apply(plan, link_events, is_due) {
+            Ok(errors) => {
+                let node_errors = errors.iter().filter(
                     |(purpose, _)| !matches!(purpose, Purpose::Port(id) if plan.projects.contains_key(id)),
                 );
-                self.warn(shared.map(|(_, problem)| chain(problem).to_string()).next());
-                requirements::failures(plan, &found)
+                self.set_condition(node_errors.map(|(_, problem)| chain(problem).to_string()).next());
+                requirements::failures(plan, &errors)
             }
             Err(failure) => {
-                let why = chain(&failure).to_string();
-                self.warn(Some(why.clone()));
-                self.wishes.plugs.keys().map(|id| (*id, why.clone())).collect()
+                let message = chain(&failure).to_string();
+                self.set_condition(Some(message.clone()));
+                self.device_specs.plugs.keys().map(|id| (*id, message.clone())).collect()
             }
         };
         for project in &self.truncated {
-            let is_own = |id: &&Uuid| plan.projects.get(id).is_some_and(|owner| **owner == *project);
-            failures.extend(self.wishes.plugs.keys().filter(is_own).map(|id| (*id, TRUNCATED.to_owned())));
+            let is_in_project = |id: &&Uuid| plan.projects.get(id).is_some_and(|owner| **owner == *project);
+            failures.extend(
+                self.device_specs.plugs.keys().filter(is_in_project).map(|id| (*id, TRUNCATED.to_owned())),
+            );
         }
-        requirements::log(&self.told, &failures);
-        let guests = self.wishes.plugs.values().filter(|plug| !matches!(plug.place, PlugRecord::Host { .. }));
-        self.reports.tell(plan.version, guests.count(), &failures);
-        self.told = failures;
+        requirements::log_changes(&self.logged_failures, &failures);
+        let guests = self
+            .device_specs
+            .plugs
+            .values()
+            .filter(|plug| !matches!(plug.attachment, PlugRecord::Host { .. }));
+        self.reports.set_applied(plan.version, guests.count(), &failures);
+        self.logged_failures = failures;
         if is_due {
-            self.tend();
+            self.housekeep();
         }
     }
 
-    fn warn(&self, problem: Option<String>) {
+    fn set_condition(&self, problem: Option<String>) {
         match problem {
             Some(problem) => self.condition.ok_with(format!("degraded: {problem}")),
             None => self.condition.ok(),
         }
     }
 
-    fn work(&mut self, plan: &Plan, news: LinkEvents, is_due: bool) -> Result<DeviceErrors, Failure> {
+    fn apply(
+        &mut self,
+        plan: &Plan,
+        link_events: LinkEvents,
+        is_due: bool,
+    ) -> Result<DeviceErrors, ReconcileError> {
         let settled = self.settled.take();
         let is_settled = settled.is_some();
-        let mut arranged = match settled {
+        let mut device_state = match settled {
             Some(settled) => settled,
-            None => self.arrange(news, is_due).inspect_err(|_error| self.devices = None)?,
+            None => self.reconcile_devices(link_events, is_due).inspect_err(|_error| self.devices = None)?,
         };
-        self.isolator.update(&self.machine, &self.config, plan, &arranged, is_settled);
-        let mut parts = self.tables.next(plan, &arranged);
+        self.isolator.update(&self.node_name, &self.config, plan, &device_state, is_settled);
+        let mut parts = self.tables.update(plan, &device_state);
         parts.extend(self.isolator.parts());
         self.truncated = capacity::fit(&mut parts, || plan.owners());
         if self.kernel.is_none() {
-            self.kernel = Some(self.load()?);
+            self.kernel = Some(self.load_program()?);
         }
-        let Some(kernel) = &mut self.kernel else { return Ok(arranged.errors) };
+        let Some(kernel) = &mut self.kernel else { return Ok(device_state.errors) };
         // A map that cannot be written must not keep the others from changing.
-        let isolated = kernel.isolate(&self.isolator.isolation);
-        let applied = kernel.apply(&parts).and(isolated);
+        let isolation_result = kernel.isolate(&self.isolator.isolation);
+        let apply_result = kernel.apply(&parts).and(isolation_result);
         if is_due {
-            kernel.look_around();
-            if let Err(error) = self.sweeper.tend(kernel, &self.wishes, &arranged) {
+            kernel.invalidate_pins();
+            if let Err(error) = self.sweeper.sweep_if_due(kernel, &self.device_specs, &device_state) {
                 tracing::warn!(%error, "could not sweep the connection table");
             }
         }
-        let mut closed = BTreeMap::new();
-        let hooks = (!is_settled).then(|| tables::hooks(&arranged));
+        let mut attach_errors = BTreeMap::new();
+        let hooks = (!is_settled).then(|| tables::hooks(&device_state));
         if let Some(hooks) = hooks.filter(|hooks| is_due || *hooks != self.hooks) {
-            closed = kernel.attach(&hooks)?;
-            // Where it does not run, the next look tries again.
-            self.hooks = if closed.is_empty() { hooks } else { BTreeMap::new() };
+            attach_errors = kernel.attach(&hooks)?;
+            // If any attachment failed, clear the cache so that the next pass retries.
+            self.hooks = if attach_errors.is_empty() { hooks } else { BTreeMap::new() };
         }
-        let guests = self.guests.borrow().next(plan, &arranged.here.devices);
+        let guests = self.guests.borrow().next(plan, &device_state.local.devices);
         if let Some(guests) = guests {
             self.guests.send_replace(Arc::new(guests));
         }
-        closed.into_iter().for_each(|(interface, error)| arranged.leave_out(interface, error));
-        // From now on, packets come.
+        attach_errors.into_iter().for_each(|(interface, error)| device_state.exclude(interface, error));
+        // Enable traffic last.
         if let Some(devices) = self.devices.as_mut().filter(|_| !is_settled) {
-            devices.open(&self.wishes, &mut arranged);
+            devices.activate(&self.device_specs, &mut device_state);
         }
-        self.announcer.announce(plan, &arranged, is_due);
-        applied?;
-        if !arranged.errors.is_empty() {
-            return Ok(arranged.errors);
+        self.announcer.announce(plan, &device_state, is_due);
+        apply_result?;
+        if !device_state.errors.is_empty() {
+            return Ok(device_state.errors);
         }
-        self.settled = Some(arranged);
+        self.settled = Some(device_state);
         Ok(DeviceErrors::new())
     }
 
-    /// Does what nobody waits for: counts what the program has dropped and lost, and has its tables looked through.
-    fn tend(&mut self) {
+    /// Collects drop and loss counters and polls the table inspection. No caller waits for this work.
+    fn housekeep(&mut self) {
         let Some(kernel) = &mut self.kernel else { return };
         if let Ok(accounts) = kernel.accounts() {
-            self.isolator.count(accounts);
+            self.isolator.record_usage(accounts);
         }
         if let Ok(dropped) = kernel.dropped() {
             self.drops.set(dropped);
-            if self.counted.elapsed() >= COUNT_EVERY {
-                self.counted = Instant::now();
-                self.reports.count(dropped);
+            if self.counters_reported_at.elapsed() >= COUNTER_REPORT_INTERVAL {
+                self.counters_reported_at = Instant::now();
+                self.reports.set_dropped(dropped);
                 self.reports.set_usage(self.isolator.ledger.report());
             }
         }
         if let Ok(lost) = kernel.lost() {
-            self.recorder.count(lost);
+            self.recorder.update_lost(lost);
         }
-        self.guard.tend(kernel);
+        self.guard.poll(kernel);
     }
 
-    fn arrange(&mut self, news: LinkEvents, is_due: bool) -> io::Result<Arranged> {
+    fn reconcile_devices(&mut self, link_events: LinkEvents, is_due: bool) -> io::Result<DeviceState> {
         if self.devices.is_none() {
-            self.devices = Some(Devices::find(&self.machine)?);
+            self.devices = Some(Devices::discover(&self.node_name)?);
         }
-        let Some(devices) = &mut self.devices else { return Ok(Arranged::default()) };
-        devices.learn(news)?;
+        let Some(devices) = &mut self.devices else { return Ok(DeviceState::default()) };
+        devices.apply_events(link_events)?;
         if is_due {
-            devices.look();
+            devices.check_namespaces();
         }
-        if is_due && self.read.elapsed() >= READ_EVERY {
-            devices.read()?;
-            self.read = Instant::now();
+        if is_due && self.links_read_at.elapsed() >= LINK_RESYNC_INTERVAL {
+            devices.reload()?;
+            self.links_read_at = Instant::now();
         }
-        devices.arrange(&self.wishes)
+        devices.reconcile(&self.device_specs)
     }
 
-    fn load(&mut self) -> Result<Kernel, Failure> {
-        if let Some((failed, why)) = &self.unloaded
-            && failed.elapsed() < LOAD_AGAIN
+    fn load_program(&mut self) -> Result<Kernel, ReconcileError> {
+        if let Some((failed_at, message)) = &self.load_failure
+            && failed_at.elapsed() < LOAD_RETRY_DELAY
         {
-            return Err(Failure::Unloaded(why.clone()));
+            return Err(ReconcileError::RecentLoadFailure(message.clone()));
         }
-        let mut loaded = Kernel::open(&self.folder).map_err(Failure::Kernel);
-        if let Ok(kernel) = &mut loaded {
-            self.recorder.begin(kernel);
+        let mut result = Kernel::open(&self.pin_dir).map_err(ReconcileError::Kernel);
+        if let Ok(kernel) = &mut result {
+            self.recorder.start(kernel);
         }
-        self.unloaded = loaded.as_ref().err().map(|error| (Instant::now(), chain(error).to_string()));
-        loaded
+        self.load_failure = result.as_ref().err().map(|error| (Instant::now(), chain(error).to_string()));
+        result
     }
 
-    /// Tries the way of a packet, and answers who wants to know it.
-    pub(super) fn attempt(&mut self, Attempt { way, frame, answer }: Attempt) {
-        // They may have gone away.
-        drop(answer.send(self.tried(way, &frame)));
+    /// Traces a packet and sends the result to the requester.
+    pub(super) fn handle_trace(&mut self, TraceJob { origin, frame, reply }: TraceJob) {
+        // The requester may have cancelled.
+        drop(reply.send(self.trace(origin, &frame)));
     }
 
-    fn tried(&mut self, way: Way, frame: &[u8]) -> Result<TestRun, TraceError> {
+    fn trace(&mut self, origin: PacketOrigin, frame: &[u8]) -> Result<TestRun, TraceError> {
         let kernel = self.kernel.as_mut().ok_or(TraceError::NoProgram)?;
-        match way {
-            Way::Sent(port) => {
+        match origin {
+            PacketOrigin::Sent(port) => {
                 let guests = Arc::clone(&self.guests.borrow());
-                let found = guests.all().find(|(_, guest)| guest.port == port);
-                let (interface, _) = found.ok_or(TraceError::NoPort(port))?;
+                let entry = guests.all().find(|(_, guest)| guest.port == port);
+                let (interface, _) = entry.ok_or(TraceError::NoPort(port))?;
                 Ok(kernel.try_sent(interface, frame)?)
             }
-            Way::Received(machine, network) => Ok(kernel.try_received(machine, network, frame)?),
+            PacketOrigin::Received(peer, network) => Ok(kernel.try_received(peer, network, frame)?),
         }
     }
 
-    /// The process ends, and no other one goes on in its place. Where there is no port any more, nothing stays; else packets go on.
-    pub(super) fn end(self) {
-        if self.plan.is_none() || !self.wishes.plugs.is_empty() {
+    /// Shuts down without a successor. Removes all kernel state if no port is left, and otherwise leaves
+    /// forwarding in place.
+    pub(super) fn shut_down(self) {
+        if self.plan.is_none() || !self.device_specs.plugs.is_empty() {
             return;
         }
         if let Some(Err(error)) = self.devices.map(Devices::remove) {
@@ -324,9 +339,9 @@ impl Worker {
         if let Some(Err(error)) = self.kernel.map(Kernel::remove) {
             tracing::warn!(error = %chain(&error), "the eBPF program stays loaded");
         }
-        // Other machines may have theirs beside it.
-        for folder in self.folder.ancestors().take(2) {
-            drop(fs::remove_dir(folder));
+        // Removal may fail, because other nodes can have pins in the same parent directory.
+        for dir in self.pin_dir.ancestors().take(2) {
+            drop(fs::remove_dir(dir));
         }
     }
 }

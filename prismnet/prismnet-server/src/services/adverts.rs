@@ -1,71 +1,74 @@
-//! Router advertisements (RFC 4861): by which guests of IPv6 find their router, their network's size, and how they get an address. Pure.
+//! Router advertisements (RFC 4861), which give IPv6 guests their router, prefixes and address configuration
+//! mode. Pure.
 
 use std::{collections::BTreeMap, net::Ipv6Addr};
 
 use prismnet_fabric::Mac;
 
 use super::{
-    LEASE_S, OWN_6, Reply,
-    directory::{Guest, ipv6},
+    LEASE_S, Reply, SERVICE_IPV6,
+    directory::{Guest, as_ipv6},
 };
 use crate::metadata::records::{Ipv6Mode, SubnetRecord};
 
 const SOLICITATION: u8 = 133;
 const ADVERTISEMENT: u8 = 134;
-const HOPS: u8 = 64;
-/// The longest one (RFC 8319), so that guests get on without this process for a while.
-const ROUTER_S: u16 = u16::MAX;
-/// Guests get their addresses by DHCPv6, or other things.
-const IS_MANAGED: u8 = 0x80;
-const HAS_OTHERS: u8 = 0x40;
-/// The addresses of a prefix are neighbours; guests make their own ones of it.
-const IS_ON_LINK: u8 = 0x80;
-const IS_SELF_MADE: u8 = 0x40;
+const HOP_LIMIT: u8 = 64;
+/// The maximum router lifetime (RFC 8319), so that guests keep their route while this process is down.
+const ROUTER_LIFETIME_S: u16 = u16::MAX;
+/// The M and O flags: DHCPv6 provides addresses (M) or other configuration (O).
+const FLAG_MANAGED: u8 = 0x80;
+const FLAG_OTHER_CONFIG: u8 = 0x40;
+/// The L and A flags of a prefix: it is on-link (L), and guests use it for SLAAC (A).
+const FLAG_ON_LINK: u8 = 0x80;
+const FLAG_AUTONOMOUS: u8 = 0x40;
 
-/// What a guest gets when it looks for a router; `None`: nothing.
-pub(super) fn answer(guest: &Guest, message: &[u8]) -> Option<Reply> {
+/// Returns the response to a router solicitation, if any.
+pub(super) fn respond(guest: &Guest, message: &[u8]) -> Option<Reply> {
     message.starts_with(&[SOLICITATION, 0]).then(|| advertisement(guest)).flatten()
 }
 
-/// What a guest is told, asked or not. The kernel computes the checksum.
+/// Builds a solicited or unsolicited advertisement for a guest. The kernel computes the checksum.
 pub(super) fn advertisement(guest: &Guest) -> Option<Reply> {
     let subnets: BTreeMap<_, &SubnetRecord> =
         guest.ipv6().map(|(_, subnet)| (subnet.cidr.trunc(), subnet)).collect();
     if subnets.is_empty() {
         return None;
     }
-    let has = |mode: Ipv6Mode| subnets.values().any(|subnet| subnet.ipv6_mode == Some(mode));
-    let flags = match (has(Ipv6Mode::Stateful), has(Ipv6Mode::Stateless)) {
-        (true, _) => IS_MANAGED | HAS_OTHERS,
-        (false, true) => HAS_OTHERS,
+    let has_mode = |mode: Ipv6Mode| subnets.values().any(|subnet| subnet.ipv6_mode == Some(mode));
+    let flags = match (has_mode(Ipv6Mode::Stateful), has_mode(Ipv6Mode::Stateless)) {
+        (true, _) => FLAG_MANAGED | FLAG_OTHER_CONFIG,
+        (false, true) => FLAG_OTHER_CONFIG,
         (false, false) => 0,
     };
-    let mut routers = guest.ipv6().filter_map(|(own, subnet)| subnet.gateway.filter(|router| *router != own));
-    let router_s = if routers.next().is_some() { ROUTER_S } else { 0 };
-    let mut bytes = vec![ADVERTISEMENT, 0, 0, 0, HOPS, flags];
-    bytes.extend(router_s.to_be_bytes());
-    // How long neighbours are there, and how often they are asked, guests know themselves.
+    let mut routers =
+        guest.ipv6().filter_map(|(address, subnet)| subnet.gateway.filter(|router| *router != address));
+    let router_lifetime_s = if routers.next().is_some() { ROUTER_LIFETIME_S } else { 0 };
+    let mut bytes = vec![ADVERTISEMENT, 0, 0, 0, HOP_LIMIT, flags];
+    bytes.extend(router_lifetime_s.to_be_bytes());
+    // Leave the reachable time and retransmission timer unspecified.
     bytes.extend([0; 8]);
-    put(&mut bytes, 1, &[&Mac::NETWORK.0]);
-    put(&mut bytes, 5, &[&[0; 2], &u32::from(guest.network.mtu).to_be_bytes()]);
+    push_option(&mut bytes, 1, &[&Mac::NETWORK.0]);
+    push_option(&mut bytes, 5, &[&[0; 2], &u32::from(guest.network.mtu).to_be_bytes()]);
     for (prefix, subnet) in &subnets {
-        let is_self_made = subnet.ipv6_mode != Some(Ipv6Mode::Stateful);
-        let flags = IS_ON_LINK | if is_self_made { IS_SELF_MADE } else { 0 };
-        let (bits, life) = (prefix.prefix_len(), LEASE_S.to_be_bytes());
-        let Some(prefix) = ipv6(prefix.addr()) else { continue };
-        put(&mut bytes, 3, &[&[bits, flags], &life, &life, &[0; 4], &prefix.octets()]);
+        let uses_slaac = subnet.ipv6_mode != Some(Ipv6Mode::Stateful);
+        let flags = FLAG_ON_LINK | if uses_slaac { FLAG_AUTONOMOUS } else { 0 };
+        let prefix_len = prefix.prefix_len();
+        let lifetime = LEASE_S.to_be_bytes();
+        let Some(prefix) = as_ipv6(prefix.addr()) else { continue };
+        push_option(&mut bytes, 3, &[&[prefix_len, flags], &lifetime, &lifetime, &[0; 4], &prefix.octets()]);
     }
     let servers: Vec<u8> = guest.dns_servers_6().iter().flat_map(Ipv6Addr::octets).collect();
-    put(&mut bytes, 25, &[&[0; 2], &LEASE_S.to_be_bytes(), &servers]);
-    if router_s == 0 {
-        // Without a router, the network's own services are a neighbour (RFC 4191 §2.3).
-        put(&mut bytes, 24, &[&[128, 0], &LEASE_S.to_be_bytes(), &OWN_6.octets()]);
+    push_option(&mut bytes, 25, &[&[0; 2], &LEASE_S.to_be_bytes(), &servers]);
+    if router_lifetime_s == 0 {
+        // There is no default route, so advertise a specific route to the guest services (RFC 4191 §2.3).
+        push_option(&mut bytes, 24, &[&[128, 0], &LEASE_S.to_be_bytes(), &SERVICE_IPV6.octets()]);
     }
     Some(Reply { kind: "router_advertisement", bytes })
 }
 
-/// Adds an option, whose length counts in 8 bytes.
-fn put(bytes: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
+/// Appends an option. Its length field is in units of 8 bytes.
+fn push_option(bytes: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
     let data = parts.concat();
     bytes.extend([kind, u8::try_from((data.len() + 2) / 8).unwrap_or(u8::MAX)]);
     bytes.extend(data);
@@ -76,47 +79,48 @@ mod tests {
     use super::*;
     use crate::services::examples::Fixture;
 
-    /// The options of an advertisement, by their kinds.
+    /// Parses an advertisement's options, keyed by type.
     fn options(bytes: &[u8]) -> BTreeMap<u8, &[u8]> {
-        let (mut options, mut rest) = (BTreeMap::new(), &bytes[16..]);
-        while let [kind, words, ..] = rest {
-            let (option, behind) = rest.split_at(8 * usize::from(*words));
+        let mut options = BTreeMap::new();
+        let mut rest = &bytes[16..];
+        while let [kind, length, ..] = rest {
+            let (option, tail) = rest.split_at(8 * usize::from(*length));
             options.insert(*kind, &option[2..]);
-            rest = behind;
+            rest = tail;
         }
         options
     }
 
     #[test]
-    fn guest_is_told_its_router_its_prefix_and_whom_to_ask() {
-        let mut town = Fixture::new();
-        for (mode, flags, flags_of_prefix) in
+    fn advertises_router_prefix_and_dns_server() {
+        let mut fixture = Fixture::new();
+        for (mode, flags, prefix_flags) in
             [(Ipv6Mode::Stateful, 0xc0, 0x80), (Ipv6Mode::Stateless, 0x40, 0xc0), (Ipv6Mode::Slaac, 0, 0xc0)]
         {
-            town.subnet(1, |subnet| subnet.ipv6_mode = Some(mode));
-            let Reply { bytes, .. } = answer(&town.guest(), &[133, 0, 0, 0, 0, 0, 0, 0]).unwrap();
+            fixture.set_subnet(1, |subnet| subnet.ipv6_mode = Some(mode));
+            let Reply { bytes, .. } = respond(&fixture.guest(), &[133, 0, 0, 0, 0, 0, 0, 0]).unwrap();
             assert_eq!(bytes[..8], [134, 0, 0, 0, 64, flags, 0xff, 0xff], "{mode:?}");
             let options = options(&bytes);
             assert_eq!(options.keys().copied().collect::<Vec<_>>(), [1, 3, 5, 25]);
             assert_eq!(options[&1], Mac::NETWORK.0);
             assert_eq!(options[&5], [0, 0, 0, 0, 0x05, 0xaa]);
-            assert_eq!(options[&3][..6], [64, flags_of_prefix, 0, 1, 0x51, 0x80]);
+            assert_eq!(options[&3][..6], [64, prefix_flags, 0, 1, 0x51, 0x80]);
             assert_eq!(options[&3][14..], "fd00:1::".parse::<Ipv6Addr>().unwrap().octets());
-            assert_eq!(options[&25][6..], OWN_6.octets());
+            assert_eq!(options[&25][6..], SERVICE_IPV6.octets());
         }
     }
 
     #[test]
-    fn there_is_no_router_without_a_gateway_and_nothing_without_dhcp() {
-        let mut town = Fixture::new();
-        town.subnet(1, |subnet| subnet.gateway = None);
-        let Reply { bytes, .. } = advertisement(&town.guest()).unwrap();
+    fn default_route_needs_gateway_and_advertisement_needs_dhcp() {
+        let mut fixture = Fixture::new();
+        fixture.set_subnet(1, |subnet| subnet.gateway = None);
+        let Reply { bytes, .. } = advertisement(&fixture.guest()).unwrap();
         assert_eq!(bytes[6..8], [0, 0]);
-        assert_eq!(options(&bytes)[&24][6..], OWN_6.octets());
-        town.subnet(1, |subnet| subnet.has_dhcp = false);
-        assert_eq!(advertisement(&town.guest()), None);
+        assert_eq!(options(&bytes)[&24][6..], SERVICE_IPV6.octets());
+        fixture.set_subnet(1, |subnet| subnet.has_dhcp = false);
+        assert_eq!(advertisement(&fixture.guest()), None);
         for other in [&[135, 0, 0, 0][..], &[133], &[]] {
-            assert_eq!(answer(&Fixture::new().guest(), other), None);
+            assert_eq!(respond(&Fixture::new().guest(), other), None);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What all guest services share: caller identification and counters.
+//! State shared by all guest services: caller identification and counters.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -17,55 +17,56 @@ use super::{
 };
 use crate::{budget::Ledger, devices::ServiceNamespace};
 
-/// When the kernel has no room for anything, asking again at once would only spin.
-const PAUSE: Duration = Duration::from_millis(50);
+/// Avoids a busy loop when the kernel is out of resources.
+const RECEIVE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// A label for metrics.
-type Kind = [(&'static str, &'static str); 1];
+type KindLabel = [(&'static str, &'static str); 1];
 
-/// Knows the guests, and counts their answers. Clones are of the same.
+/// Identifies guests and counts responses. Clones share the same state.
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceContext {
-    pub(super) books: watch::Receiver<Arc<GuestDirectory>>,
+    pub(super) guests: watch::Receiver<Arc<GuestDirectory>>,
     pub(super) ledger: Ledger,
-    answers: Family<Kind, Counter>,
+    responses: Family<KindLabel, Counter>,
 }
 
 impl ServiceContext {
     pub(crate) fn new(
-        books: watch::Receiver<Arc<GuestDirectory>>,
+        guests: watch::Receiver<Arc<GuestDirectory>>,
         ledger: Ledger,
         metrics: &Metrics,
     ) -> Self {
-        let answers: Family<Kind, Counter> = Family::default();
-        let (help, counted) = ("Responses of guest services, by kind", answers.clone());
-        metrics.register(|registry| registry.register("answers", help, counted));
-        Self { books, ledger, answers }
+        let responses: Family<KindLabel, Counter> = Family::default();
+        let help = "Responses of guest services, by kind";
+        let metric = responses.clone();
+        metrics.register(|registry| registry.register("answers", help, metric));
+        Self { guests, ledger, responses }
     }
 
-    /// The guests as they are now.
-    pub(super) fn book(&self) -> Arc<GuestDirectory> {
-        Arc::clone(&self.books.borrow())
+    /// Returns the current guest directory.
+    pub(super) fn directory(&self) -> Arc<GuestDirectory> {
+        Arc::clone(&self.guests.borrow())
     }
 
-    /// Who has asked, and by which interface of the machine; `None`: somebody who is gone, or not known yet.
+    /// Identifies the interface and guest behind a peer address. Returns `None` if the port was removed or is
+    /// not known yet.
     pub(super) fn guest(&self, peer: IpAddr) -> Option<(u32, Arc<Guest>)> {
         let interface = ServiceNamespace::interface_of(peer)?;
-        self.books.borrow().guest(interface).map(|guest| (interface, Arc::clone(guest)))
+        self.guests.borrow().guest(interface).map(|guest| (interface, Arc::clone(guest)))
     }
 
     pub(super) fn count(&self, kind: &'static str) {
-        self.answers.get_or_create(&[("kind", kind)]).inc();
+        self.responses.get_or_create(&[("kind", kind)]).inc();
     }
 
-    /// Waits for a datagram. Returns its length, and who has sent it.
+    /// Waits for a datagram and returns its length and sender.
     pub(super) async fn receive(&self, socket: &UdpSocket, buffer: &mut [u8]) -> (usize, SocketAddr) {
         loop {
             match socket.recv_from(buffer).await {
                 Ok(received) => return received,
                 Err(error) => {
                     tracing::warn!(%error, "cannot receive guests' requests at the moment");
-                    sleep(PAUSE).await;
+                    sleep(RECEIVE_RETRY_DELAY).await;
                 }
             }
         }
@@ -74,13 +75,13 @@ impl ServiceContext {
     pub(super) async fn send(&self, socket: &UdpSocket, reply: &Reply, to: SocketAddr) {
         match socket.send_to(&reply.bytes, to).await {
             Ok(_) => self.count(reply.kind),
-            // It asks again.
+            // The guest will retry.
             Err(error) => tracing::debug!(%error, kind = reply.kind, "a guest gets no answer"),
         }
     }
 }
 
-/// Does something with what a guest has sent. Should that be a mistake, it is logged, and the others still get their answers.
-pub(super) fn apart<T>(work: impl FnOnce() -> Option<T>) -> Option<T> {
+/// Runs a handler on guest input. A panic is logged and yields `None`, so other guests are still served.
+pub(super) fn catch_panic<T>(work: impl FnOnce() -> Option<T>) -> Option<T> {
     catch_unwind(AssertUnwindSafe(work)).unwrap_or_default()
 }

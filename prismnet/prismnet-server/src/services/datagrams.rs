@@ -1,4 +1,5 @@
-//! Answers what takes no waiting, one datagram after the other, and tells guests of IPv6 what they do not ask for again.
+//! Serves the datagram protocols whose handlers never block, one request at a time, and sends unsolicited
+//! router advertisements.
 
 use std::{convert::Infallible, future::pending, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -6,54 +7,54 @@ use tokio::{net::UdpSocket, time::interval};
 
 use super::{
     Reply, adverts,
-    context::{ServiceContext, apart},
+    context::{ServiceContext, catch_panic},
     directory::{Guest, GuestDirectory},
 };
 use crate::devices::ServiceNamespace;
 
-/// No message is longer that matters here. The rest of a longer one is lost.
+/// Large enough for every relevant message. Longer ones are truncated.
 const MESSAGE_BYTES_MAX: usize = 4_096;
-/// Guests forget nothing for hours, but one may have lost what it was told.
-const ADVERTISE_EVERY: Duration = Duration::from_secs(200);
+/// Lifetimes last for hours, but an advertisement may have been lost.
+const ADVERTISE_INTERVAL: Duration = Duration::from_secs(200);
 
-/// Answers what comes to a socket.
+/// Responds to the requests that arrive on a socket.
 pub(super) async fn serve(
     socket: Arc<UdpSocket>,
-    reception: ServiceContext,
-    answer: fn(&Guest, &[u8]) -> Option<Reply>,
+    service_context: ServiceContext,
+    handler: fn(&Guest, &[u8]) -> Option<Reply>,
 ) -> Infallible {
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
     loop {
-        let (length, peer) = reception.receive(&socket, &mut buffer).await;
-        let Some((_, guest)) = reception.guest(peer.ip()) else { continue };
-        if let Some(reply) = apart(|| answer(&guest, &buffer[..length])) {
-            reception.send(&socket, &reply, peer).await;
+        let (length, peer) = service_context.receive(&socket, &mut buffer).await;
+        let Some((_, guest)) = service_context.guest(peer.ip()) else { continue };
+        if let Some(reply) = catch_panic(|| handler(&guest, &buffer[..length])) {
+            service_context.send(&socket, &reply, peer).await;
         }
     }
 }
 
-/// Sends router advertisements to whom they say something new, and now and then to all.
-pub(super) async fn advertise(socket: Arc<UdpSocket>, mut reception: ServiceContext) -> Infallible {
-    let mut ticks = interval(ADVERTISE_EVERY);
-    let mut told = Arc::new(GuestDirectory::default());
+/// Sends router advertisements to guests whose advertisement has changed, and periodically to all guests.
+pub(super) async fn advertise(socket: Arc<UdpSocket>, mut service_context: ServiceContext) -> Infallible {
+    let mut ticks = interval(ADVERTISE_INTERVAL);
+    let mut advertised = Arc::new(GuestDirectory::default());
     loop {
-        let now = Arc::clone(&reception.books.borrow_and_update());
-        for (interface, guest, before) in now.changes(&told) {
-            let known = before.and_then(adverts::advertisement);
-            let news = adverts::advertisement(guest).filter(|news| known.as_ref() != Some(news));
-            if let Some(news) = news {
-                reception
-                    .send(&socket, &news, SocketAddr::from((ServiceNamespace::ipv6_of(interface), 0)))
-                    .await;
+        let current = Arc::clone(&service_context.guests.borrow_and_update());
+        for (interface, guest, old_guest) in current.changes(&advertised) {
+            let old_advertisement = old_guest.and_then(adverts::advertisement);
+            let advertisement = adverts::advertisement(guest)
+                .filter(|advertisement| old_advertisement.as_ref() != Some(advertisement));
+            if let Some(advertisement) = advertisement {
+                let destination = SocketAddr::from((ServiceNamespace::ipv6_of(interface), 0));
+                service_context.send(&socket, &advertisement, destination).await;
             }
         }
-        told = now;
+        advertised = current;
         tokio::select! {
-            changed = reception.books.changed() => if changed.is_err() {
-                // There are no more guests, as the process is ending.
+            changed = service_context.guests.changed() => if changed.is_err() {
+                // The reconciler has stopped, so the process is shutting down.
                 pending::<()>().await;
             },
-            _ = ticks.tick() => told = Arc::default(),
+            _ = ticks.tick() => advertised = Arc::default(),
         }
     }
 }

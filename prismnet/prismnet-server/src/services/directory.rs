@@ -1,6 +1,7 @@
 //! The directory of guests by interface. Pure.
 //!
-//! A book does not change. What is the same as in the one before is the same object, so that comparing pointers tells who has changed.
+//! A directory is immutable. Unchanged entries are shared with the previous directory, so changes can be
+//! detected by comparing pointers.
 
 use std::{
     collections::BTreeMap,
@@ -12,26 +13,26 @@ use prismnet_fabric::{Device, Mac, Vni};
 use uuid::Uuid;
 
 use super::{
-    OWN_6,
-    hosts::{self, Hosts},
+    SERVICE_IPV6,
+    hosts::{self, HostNames},
 };
 use crate::{
     metadata::records::{PortRecord, SubnetRecord},
     plan::{Net, Plan, Topology},
 };
 
-/// All guests of the machine.
+/// All guests on this node.
 #[derive(Debug, Default)]
 pub(crate) struct GuestDirectory {
-    /// By the machine's interfaces.
+    /// Keyed by host-side interface index.
     guests: Arc<BTreeMap<u32, Arc<Guest>>>,
-    /// By which interfaces they are plugged in, by their ports.
+    /// The guests' devices, by port ID.
     devices: Arc<BTreeMap<Uuid, Device>>,
-    /// The names in all networks that matter here.
-    networks: BTreeMap<Vni, Arc<Hosts>>,
+    /// The host names of every network that this node needs.
+    networks: BTreeMap<Vni, Arc<HostNames>>,
 }
 
-/// Who asks: a port, and its network.
+/// A client of the guest services: a port and its network.
 #[derive(Debug)]
 pub(crate) struct Guest {
     pub(crate) port: Uuid,
@@ -41,35 +42,40 @@ pub(crate) struct Guest {
 }
 
 impl GuestDirectory {
-    /// The book after this one; `None`: nothing in it would be new.
+    /// Builds the directory for a new plan. Returns `None` if nothing has changed.
     pub(crate) fn next(&self, plan: &Plan, devices: &BTreeMap<Uuid, Device>) -> Option<Self> {
-        let next = |(vni, (outline, net)): (&Vni, &(Arc<Topology>, Arc<Net>))| {
-            (*vni, Hosts::next(self.networks.get(vni), outline, net))
+        let next = |(vni, (topology, net)): (&Vni, &(Arc<Topology>, Arc<Net>))| {
+            (*vni, HostNames::next(self.networks.get(vni), topology, net))
         };
-        let networks: BTreeMap<Vni, Arc<Hosts>> = plan.needed.iter().map(next).collect();
-        let has_same_guests = |(vni, hosts): (&Vni, &Arc<Hosts>)| {
-            self.networks.get(vni).is_some_and(|before| before.has_same_guests(hosts))
+        let networks: BTreeMap<Vni, Arc<HostNames>> = plan.needed.iter().map(next).collect();
+        let has_same_guests = |(vni, hosts): (&Vni, &Arc<HostNames>)| {
+            self.networks.get(vni).is_some_and(|previous| previous.has_same_guests(hosts))
         };
-        let has_same_places = self.networks.len() == networks.len() && *self.devices == *devices;
-        if has_same_places && networks.iter().all(has_same_guests) {
-            let (guests, devices) = (Arc::clone(&self.guests), Arc::clone(&self.devices));
-            return (!are_same(&self.networks, &networks)).then_some(Self { guests, devices, networks });
+        let has_same_devices = self.networks.len() == networks.len() && *self.devices == *devices;
+        if has_same_devices && networks.iter().all(has_same_guests) {
+            let guests = Arc::clone(&self.guests);
+            let devices = Arc::clone(&self.devices);
+            return (!entries_ptr_eq(&self.networks, &networks)).then_some(Self {
+                guests,
+                devices,
+                networks,
+            });
         }
         let guests = self.next_guests(plan, devices);
-        let is_same = are_same(&self.guests, &guests) && are_same(&self.networks, &networks);
-        let (guests, devices) = (Arc::new(guests), Arc::new(devices.clone()));
-        (!is_same).then_some(Self { guests, devices, networks })
+        let is_unchanged = entries_ptr_eq(&self.guests, &guests) && entries_ptr_eq(&self.networks, &networks);
+        let guests = Arc::new(guests);
+        let devices = Arc::new(devices.clone());
+        (!is_unchanged).then_some(Self { guests, devices, networks })
     }
 
-    /// The guests after these.
     fn next_guests(&self, plan: &Plan, devices: &BTreeMap<Uuid, Device>) -> BTreeMap<u32, Arc<Guest>> {
         let mut guests = BTreeMap::new();
-        for (outline, net) in plan.needed.values() {
+        for (topology, net) in plan.needed.values() {
             for id in net.plugs.keys() {
                 if let (Some(device), Some(record)) = (devices.get(id), net.ports().get(id)) {
-                    let before = self.guests.get(&device.interface);
+                    let previous = self.guests.get(&device.interface);
                     let project = plan.projects.get(id).cloned().unwrap_or_default();
-                    guests.insert(device.interface, Guest::next(before, (*id, record), project, outline));
+                    guests.insert(device.interface, Guest::next(previous, (*id, record), project, topology));
                 }
             }
         }
@@ -81,53 +87,55 @@ impl GuestDirectory {
         self.guests.iter().map(|(interface, guest)| (*interface, guest))
     }
 
-    /// Who is plugged in by an interface of the machine.
+    /// Returns the guest attached through an interface.
     pub(super) fn guest(&self, interface: u32) -> Option<&Arc<Guest>> {
         self.guests.get(&interface)
     }
 
-    /// Who is other than in another book, by their interfaces, and as they were there.
+    /// Returns the guests that are new or changed since `previous`, each with its interface and its old
+    /// value.
     pub(super) fn changes<'a>(
         &'a self,
-        before: &'a Self,
+        previous: &'a Self,
     ) -> impl Iterator<Item = (u32, &'a Guest, Option<&'a Guest>)> {
         self.guests.iter().filter_map(move |(interface, guest)| {
-            let old = before.guests.get(interface);
-            let is_same = old.is_some_and(|old| Arc::ptr_eq(old, guest));
-            (!is_same).then(|| (*interface, &**guest, old.map(|old| &**old)))
+            let old = previous.guests.get(interface);
+            let is_unchanged = old.is_some_and(|old| Arc::ptr_eq(old, guest));
+            (!is_unchanged).then(|| (*interface, &**guest, old.map(|old| &**old)))
         })
     }
 
-    /// The networks whose names a guest may know: its own, and those that it reaches by routers.
-    pub(super) fn hosts(&self, guest: &Guest) -> impl Iterator<Item = &Hosts> {
-        let own = self.networks.get(&guest.network.vni);
-        let others = own.into_iter().flat_map(|own| own.neighbors());
-        let others = others.filter_map(move |vni| self.networks.get(&vni));
-        own.into_iter().chain(others).map(|hosts| &**hosts)
+    /// Returns the networks whose names a guest may resolve: its own, and those that it reaches through
+    /// routers.
+    pub(super) fn visible_networks(&self, guest: &Guest) -> impl Iterator<Item = &HostNames> {
+        let guest_network = self.networks.get(&guest.network.vni);
+        let neighbors = guest_network.into_iter().flat_map(|guest_network| guest_network.neighbors());
+        let neighbors = neighbors.filter_map(move |vni| self.networks.get(&vni));
+        guest_network.into_iter().chain(neighbors).map(|hosts| &**hosts)
     }
 }
 
-/// Whether all values are the same objects.
-fn are_same<K: PartialEq, T>(one: &BTreeMap<K, Arc<T>>, other: &BTreeMap<K, Arc<T>>) -> bool {
+/// Whether both maps have the same keys and pointer-equal values.
+fn entries_ptr_eq<K: PartialEq, T>(one: &BTreeMap<K, Arc<T>>, other: &BTreeMap<K, Arc<T>>) -> bool {
     let mut pairs = one.iter().zip(other);
     one.len() == other.len() && pairs.all(|(one, other)| one.0 == other.0 && Arc::ptr_eq(one.1, other.1))
 }
 
 impl Guest {
     fn next(
-        before: Option<&Arc<Self>>,
+        previous: Option<&Arc<Self>>,
         (port, record): (Uuid, &Arc<PortRecord>),
         project: Arc<String>,
         network: &Arc<Topology>,
     ) -> Arc<Self> {
-        let is_same = |known: &&Arc<Self>| {
-            known.port == port
-                && known.project == project
-                && Arc::ptr_eq(&known.record, record)
-                && Arc::ptr_eq(&known.network, network)
+        let is_unchanged = |previous: &&Arc<Self>| {
+            previous.port == port
+                && previous.project == project
+                && Arc::ptr_eq(&previous.record, record)
+                && Arc::ptr_eq(&previous.network, network)
         };
-        if let Some(same) = before.filter(is_same) {
-            return Arc::clone(same);
+        if let Some(unchanged) = previous.filter(is_unchanged) {
+            return Arc::clone(unchanged);
         }
         Arc::new(Self { port, project, record: Arc::clone(record), network: Arc::clone(network) })
     }
@@ -136,34 +144,34 @@ impl Guest {
         self.record.mac
     }
 
-    /// Its own addresses, each with its subnet.
+    /// Returns the port's fixed addresses, each with its subnet.
     pub(super) fn addresses(&self) -> impl Iterator<Item = (IpAddr, &SubnetRecord)> {
-        let own = self.record.addresses.iter();
-        own.filter_map(move |own| Some((own.address, &**self.network.subnets.get(&own.subnet)?)))
+        let fixed = self.record.addresses.iter();
+        fixed.filter_map(move |fixed| Some((fixed.address, &**self.network.subnets.get(&fixed.subnet)?)))
     }
 
-    /// Its own addresses of IPv4.
+    /// Returns the port's IPv4 addresses, each with its subnet.
     pub(super) fn ipv4(&self) -> impl Iterator<Item = (Ipv4Addr, &SubnetRecord)> {
-        self.addresses().filter_map(|(own, subnet)| Some((ipv4(own)?, subnet)))
+        self.addresses().filter_map(|(address, subnet)| Some((as_ipv4(address)?, subnet)))
     }
 
-    /// Its own addresses of IPv6 that it is told, or told how to make.
+    /// Returns the port's IPv6 addresses that are configured by DHCPv6 or SLAAC.
     pub(super) fn ipv6(&self) -> impl Iterator<Item = (Ipv6Addr, &SubnetRecord)> {
-        let told = self.addresses().filter(|(_, subnet)| subnet.has_dhcp);
-        told.filter_map(|(own, subnet)| Some((ipv6(own)?, subnet)))
+        let with_dhcp = self.addresses().filter(|(_, subnet)| subnet.has_dhcp);
+        with_dhcp.filter_map(|(address, subnet)| Some((as_ipv6(address)?, subnet)))
     }
 
-    /// Where it asks for names by IPv6: the servers of its subnets, or else the network itself.
+    /// Returns the IPv6 DNS servers of the guest's subnets, or the built-in resolver if they have none.
     pub(super) fn dns_servers_6(&self) -> Vec<Ipv6Addr> {
-        let named = self.ipv6().flat_map(|(_, subnet)| &subnet.dns_servers);
-        let mut servers: Vec<Ipv6Addr> = named.copied().filter_map(ipv6).collect();
+        let configured = self.ipv6().flat_map(|(_, subnet)| &subnet.dns_servers);
+        let mut servers: Vec<Ipv6Addr> = configured.copied().filter_map(as_ipv6).collect();
         servers.dedup();
-        if servers.is_empty() { vec![OWN_6] } else { servers }
+        if servers.is_empty() { vec![SERVICE_IPV6] } else { servers }
     }
 
-    /// What it is called in its domain.
-    pub(super) fn host(&self) -> Option<String> {
-        self.record.addresses.first().map(|own| hosts::host(&self.record.dns_name, own.address))
+    /// Returns the guest's host name, without the domain.
+    pub(super) fn hostname(&self) -> Option<String> {
+        self.record.addresses.first().map(|fixed| hosts::host_name(&self.record.dns_name, fixed.address))
     }
 
     pub(super) fn domain(&self) -> &str {
@@ -171,16 +179,14 @@ impl Guest {
     }
 }
 
-/// An address, if it is one of IPv4.
-pub(super) fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
+pub(super) fn as_ipv4(address: IpAddr) -> Option<Ipv4Addr> {
     match address {
         IpAddr::V4(address) => Some(address),
         IpAddr::V6(_) => None,
     }
 }
 
-/// An address, if it is one of IPv6.
-pub(super) fn ipv6(address: IpAddr) -> Option<Ipv6Addr> {
+pub(super) fn as_ipv6(address: IpAddr) -> Option<Ipv6Addr> {
     match address {
         IpAddr::V4(_) => None,
         IpAddr::V6(address) => Some(address),
@@ -193,19 +199,19 @@ mod tests {
     use crate::services::examples::{Fixture, devices};
 
     #[test]
-    fn only_who_has_changed_is_told_of() {
-        let mut town = Fixture::new();
-        town.cloud.port((town.network, town.subnets[0]), "10.0.0.6", "host-1");
-        let before = town.book();
-        assert!(before.next(&town.cloud.plan, &devices(&town.cloud.plan)).is_none());
-        town.port(|port| port.dns_name = "web".to_owned());
-        let plan = town.cloud.next();
+    fn changes_lists_only_changed_guests() {
+        let mut fixture = Fixture::new();
+        fixture.cloud.add_port((fixture.network, fixture.subnets[0]), "10.0.0.6", "host-1");
+        let before = fixture.directory();
+        assert!(before.next(&fixture.cloud.plan, &devices(&fixture.cloud.plan)).is_none());
+        fixture.set_port(|port| port.dns_name = "web".to_owned());
+        let plan = fixture.cloud.replan();
         let after = before.next(plan, &devices(plan)).unwrap();
         let changes = after.changes(&before).map(|(_, guest, old)| (guest.port, old.is_some()));
-        assert_eq!(changes.collect::<Vec<_>>(), [(town.port, true)]);
+        assert_eq!(changes.collect::<Vec<_>>(), [(fixture.port, true)]);
         assert_eq!(before.changes(&GuestDirectory::default()).count(), 2);
-        town.cloud.port((town.network, town.subnets[0]), "10.0.0.7", "host-2");
-        let plan = town.cloud.next();
+        fixture.cloud.add_port((fixture.network, fixture.subnets[0]), "10.0.0.7", "host-2");
+        let plan = fixture.cloud.replan();
         let last = after.next(plan, &devices(plan)).unwrap();
         assert!(Arc::ptr_eq(&last.guests, &after.guests));
     }

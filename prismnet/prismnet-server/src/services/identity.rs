@@ -7,62 +7,69 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::{
-    OWN, OWN_6,
+    SERVICE_IPV4, SERVICE_IPV6,
     directory::Guest,
-    instances::{InstanceLookup, pages as of_instance},
+    instances::{InstanceLookup, pages as instance_pages},
 };
 use crate::metadata::records::{Ipv6Mode, SubnetRecord};
 
 /// Pages by their paths, which begin with `latest/`, as in EC2, or with `openstack/latest/`.
 pub(super) type Pages = BTreeMap<String, Bytes>;
 
-/// All that a guest finds: what the network knows of it, and what it is told as an instance.
-pub(super) fn pages(guest: &Guest, told: &InstanceLookup) -> Pages {
-    let (mut pages, mut about) = (of_ec2(guest), about(guest));
-    pages.insert("openstack/latest/network_data.json".to_owned(), network(guest).to_string().into());
-    match told {
-        InstanceLookup::Nothing => {}
+/// Builds all of a guest's metadata pages from its port and from the instance lookup.
+pub(super) fn pages(guest: &Guest, lookup: &InstanceLookup) -> Pages {
+    let mut pages = ec2_pages(guest);
+    let mut meta_data = openstack_meta_data(guest);
+    pages.insert(
+        "openstack/latest/network_data.json".to_owned(),
+        openstack_network_data(guest).to_string().into(),
+    );
+    match lookup {
+        InstanceLookup::NotAnInstance => {}
         InstanceLookup::Instance(instance) => {
-            pages.extend(of_instance::pages(guest, instance));
-            of_instance::introduce(instance, &mut about);
+            pages.extend(instance_pages::pages(guest, instance));
+            instance_pages::extend_meta_data(instance, &mut meta_data);
         }
-        InstanceLookup::Silence => {
-            // An instance has another id there. Whoever got this one would begin anew with the right one.
+        InstanceLookup::Unavailable => {
+            // An instance's EC2 ID differs from this one. A guest that saw both would run its first-boot
+            // setup again.
             pages.remove("latest/meta-data/instance-id");
             return pages;
         }
     }
-    pages.insert("openstack/latest/meta_data.json".to_owned(), about.to_string().into());
+    pages.insert("openstack/latest/meta_data.json".to_owned(), meta_data.to_string().into());
     pages
 }
 
-/// What the guest is a part of, or else its port.
-fn instance(guest: &Guest) -> String {
+/// Returns the port's device ID, or the port ID if it has none.
+fn instance_id(guest: &Guest) -> String {
     match guest.record.device_id.as_str() {
         "" => guest.port.to_string(),
         device => device.to_owned(),
     }
 }
 
-fn full_name(guest: &Guest) -> Option<String> {
-    guest.host().map(|host| format!("{host}.{}", guest.domain()))
+fn fqdn(guest: &Guest) -> Option<String> {
+    guest.hostname().map(|host| format!("{host}.{}", guest.domain()))
 }
 
-/// One line for each.
-fn lines(texts: impl Iterator<Item = String>) -> Option<String> {
+/// Joins values with newlines. Returns `None` if the result is empty.
+fn join_lines(texts: impl Iterator<Item = String>) -> Option<String> {
     Some(texts.collect::<Vec<_>>().join("\n")).filter(|text| !text.is_empty())
 }
 
-/// See "Instance metadata categories" in the guide to EC2.
-fn of_ec2(guest: &Guest) -> Pages {
-    let (mac, name) = (guest.mac(), full_name(guest));
-    let own = |is_ipv6: bool| guest.addresses().filter(move |(own, _)| own.is_ipv6() == is_ipv6);
-    let addresses = |is_ipv6| lines(own(is_ipv6).map(|(own, _)| own.to_string()));
-    let subnets = |is_ipv6| lines(own(is_ipv6).map(|(_, subnet)| subnet.cidr.to_string()));
-    let groups = || lines(guest.record.groups.iter().map(Uuid::to_string));
-    let first = |is_ipv6| own(is_ipv6).next().map(|(own, _)| own.to_string());
-    let of_guest = [
-        ("instance-id", Some(instance(guest))),
+/// See "Instance metadata categories" in the EC2 user guide.
+fn ec2_pages(guest: &Guest) -> Pages {
+    let mac = guest.mac();
+    let name = fqdn(guest);
+    let in_family =
+        |is_ipv6: bool| guest.addresses().filter(move |(in_family, _)| in_family.is_ipv6() == is_ipv6);
+    let addresses = |is_ipv6| join_lines(in_family(is_ipv6).map(|(address, _)| address.to_string()));
+    let subnets = |is_ipv6| join_lines(in_family(is_ipv6).map(|(_, subnet)| subnet.cidr.to_string()));
+    let groups = || join_lines(guest.record.groups.iter().map(Uuid::to_string));
+    let first = |is_ipv6| in_family(is_ipv6).next().map(|(address, _)| address.to_string());
+    let guest_entries = [
+        ("instance-id", Some(instance_id(guest))),
         ("hostname", name.clone()),
         ("local-hostname", name.clone()),
         ("local-ipv4", first(false)),
@@ -70,7 +77,7 @@ fn of_ec2(guest: &Guest) -> Pages {
         ("mac", Some(mac.to_string())),
         ("security-groups", groups()),
     ];
-    let of_interface = [
+    let interface_entries = [
         ("device-number", Some("0".to_owned())),
         ("interface-id", Some(guest.port.to_string())),
         ("owner-id", Some(guest.project.to_string())),
@@ -82,40 +89,44 @@ fn of_ec2(guest: &Guest) -> Pages {
         ("subnet-ipv6-cidr-blocks", subnets(true)),
         ("security-group-ids", groups()),
     ];
-    let of_guest = of_guest.into_iter().map(|(path, text)| (format!("latest/meta-data/{path}"), text));
-    let of_interface = of_interface
+    let guest_entries =
+        guest_entries.into_iter().map(|(path, text)| (format!("latest/meta-data/{path}"), text));
+    let interface_entries = interface_entries
         .into_iter()
         .map(|(path, text)| (format!("latest/meta-data/network/interfaces/macs/{mac}/{path}"), text));
-    of_guest.chain(of_interface).filter_map(|(path, text)| Some((path, Bytes::from(text?)))).collect()
+    guest_entries
+        .chain(interface_entries)
+        .filter_map(|(path, text)| Some((path, Bytes::from(text?))))
+        .collect()
 }
 
-fn about(guest: &Guest) -> Value {
+fn openstack_meta_data(guest: &Guest) -> Value {
     json!({
-        "uuid": instance(guest),
-        "name": guest.host(),
-        "hostname": full_name(guest),
+        "uuid": instance_id(guest),
+        "name": guest.hostname(),
+        "hostname": fqdn(guest),
         "project_id": *guest.project,
         "launch_index": 0,
     })
 }
 
-fn network(guest: &Guest) -> Value {
+fn openstack_network_data(guest: &Guest) -> Value {
     let link = guest.port.to_string();
-    let networks = guest.addresses().enumerate().map(|(index, (own, subnet))| {
+    let networks = guest.addresses().enumerate().map(|(index, (address, subnet))| {
         let mut network = json!({
             "id": format!("network{index}"),
             "network_id": guest.record.network,
             "link": link,
-            "type": kind(subnet),
+            "type": network_type(subnet),
         });
         if !subnet.has_dhcp {
-            network["ip_address"] = json!(own);
+            network["ip_address"] = json!(address);
             network["netmask"] = json!(subnet.cidr.netmask());
-            network["routes"] = routes(own, subnet);
+            network["routes"] = routes(address, subnet);
         }
         network
     });
-    let servers = guest.addresses().flat_map(|(_, subnet)| servers(subnet));
+    let servers = guest.addresses().flat_map(|(_, subnet)| dns_servers(subnet));
     json!({
         "links": [{
             "id": link,
@@ -129,8 +140,8 @@ fn network(guest: &Guest) -> Value {
     })
 }
 
-/// How the guest gets an address of a subnet.
-fn kind(subnet: &SubnetRecord) -> &'static str {
+/// Returns the `type` in `network_data.json`, which specifies how the guest configures its address.
+fn network_type(subnet: &SubnetRecord) -> &'static str {
     match (subnet.has_dhcp, subnet.ipv6_mode) {
         (true, Some(Ipv6Mode::Stateful)) => "ipv6_dhcpv6-stateful",
         (true, Some(Ipv6Mode::Stateless)) => "ipv6_dhcpv6-stateless",
@@ -141,20 +152,20 @@ fn kind(subnet: &SubnetRecord) -> &'static str {
     }
 }
 
-fn routes(own: IpAddr, subnet: &SubnetRecord) -> Value {
-    let everywhere = if own.is_ipv6() { "::" } else { "0.0.0.0" };
-    let gateway = subnet.gateway.filter(|gateway| *gateway != own);
-    let gateway = gateway.map(|gateway| (everywhere.to_owned(), everywhere.to_owned(), gateway));
-    let own = subnet.routes.iter().map(|route| {
+fn routes(address: IpAddr, subnet: &SubnetRecord) -> Value {
+    let unspecified = if address.is_ipv6() { "::" } else { "0.0.0.0" };
+    let gateway = subnet.gateway.filter(|gateway| *gateway != address);
+    let gateway = gateway.map(|gateway| (unspecified.to_owned(), unspecified.to_owned(), gateway));
+    let static_routes = subnet.routes.iter().map(|route| {
         (route.destination.network().to_string(), route.destination.netmask().to_string(), route.next_hop)
     });
     let route = |(network, netmask, gateway): (String, String, IpAddr)| json!({ "network": network, "netmask": netmask, "gateway": gateway });
-    own.chain(gateway).map(route).collect()
+    static_routes.chain(gateway).map(route).collect()
 }
 
-fn servers(subnet: &SubnetRecord) -> Vec<IpAddr> {
+fn dns_servers(subnet: &SubnetRecord) -> Vec<IpAddr> {
     if !subnet.dns_servers.is_empty() {
         return subnet.dns_servers.clone();
     }
-    vec![if subnet.cidr.addr().is_ipv6() { OWN_6.into() } else { OWN.into() }]
+    vec![if subnet.cidr.addr().is_ipv6() { SERVICE_IPV6.into() } else { SERVICE_IPV4.into() }]
 }

@@ -1,6 +1,7 @@
 //! Looks up a port's instance and its data in the local PlasmaVMC process.
 //!
-//! It is asked when a guest asks, never for long, and what it says is kept for a moment. Nobody else's records are read here.
+//! PlasmaVMC is queried on demand with a short timeout, and its responses are cached briefly. PrismNET never
+//! reads PlasmaVMC's records directly.
 
 pub(super) mod pages;
 
@@ -21,97 +22,96 @@ use uuid::Uuid;
 
 use super::directory::Guest;
 
-/// Guests wait no longer for what PlasmaVMC says.
-const ANSWER_WITHIN: Duration = Duration::from_millis(500);
-/// A guest that begins asks for dozens of pages at once.
-const KEPT_FOR: Duration = Duration::from_secs(1);
+/// The longest that a guest's request waits for PlasmaVMC.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// A booting guest requests dozens of pages in quick succession.
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
-/// PlasmaVMC, as far as it tells guests about themselves.
+/// A caching client for PlasmaVMC's instance metadata.
 #[derive(Debug, Default)]
 pub(crate) struct Instances {
-    /// `None`: there are no instances here.
+    /// `None` if this node runs no instances.
     client: Option<GuestsClient<Channel>>,
     tls: ClientTls,
-    /// By the ports of guests, and when it was said.
-    kept: Mutex<HashMap<Uuid, (Instant, InstanceLookup)>>,
-    /// It has not answered the last time.
-    is_silent: AtomicBool,
+    /// Lookup results and their times, by port ID.
+    cache: Mutex<HashMap<Uuid, (Instant, InstanceLookup)>>,
+    /// Whether the last request failed.
+    is_failing: AtomicBool,
 }
 
-/// What PlasmaVMC says of a guest.
+/// The result of looking up a port's instance.
 #[derive(Debug, Clone)]
 pub(super) enum InstanceLookup {
-    /// It is no instance.
-    Nothing,
-    /// It is this one.
+    /// The port does not belong to an instance.
+    NotAnInstance,
+    /// The port belongs to this instance.
     Instance(Arc<v1::Guest>),
-    /// It may be one. Nobody says so now.
-    Silence,
+    /// The lookup failed, so the port may or may not belong to an instance.
+    Unavailable,
 }
 
 impl Instances {
-    /// Calls nobody yet. Needs a tokio runtime.
-    ///
-    /// # Errors
-    /// Nobody can be called there.
+    /// Creates a client that connects lazily. Requires a Tokio runtime, and fails if `api` is not a usable
+    /// URL.
     pub(crate) fn new(api: Option<&str>, context: &Context) -> Result<Self, ConfigError> {
         let Some(api) = api else { return Ok(Self::default()) };
         let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
-        let wrong = |error: ClientError| {
+        let invalid_url = |error: ClientError| {
             let found = format!("{api:?} ({})", chain(&error));
             ConfigError::invalid("node.instances", found, "the URL of PlasmaVMC's control API")
         };
-        let channel = tls.endpoint(api).map_err(wrong)?.connect_lazy();
+        let channel = tls.endpoint(api).map_err(invalid_url)?.connect_lazy();
         Ok(Self { client: Some(GuestsClient::new(channel)), tls, ..Self::default() })
     }
 
-    /// What is said of a guest.
-    pub(super) async fn of(&self, guest: &Guest) -> InstanceLookup {
-        // The port of an instance says that it belongs to something.
-        let is_something = !guest.record.device_id.is_empty();
-        let Some(client) = self.client.as_ref().filter(|_| is_something) else {
-            return InstanceLookup::Nothing;
+    /// Looks up the instance that a guest's port belongs to.
+    pub(super) async fn lookup(&self, guest: &Guest) -> InstanceLookup {
+        // An instance's port always has a device ID.
+        let has_device = !guest.record.device_id.is_empty();
+        let Some(client) = self.client.as_ref().filter(|_| has_device) else {
+            return InstanceLookup::NotAnInstance;
         };
-        if let Some(told) = self.recall(guest.port) {
-            return told;
+        if let Some(lookup) = self.cached(guest.port) {
+            return lookup;
         }
-        let told = self.ask(client.clone(), guest.port).await;
-        let mut kept = self.kept();
-        kept.retain(|_, (since, _)| since.elapsed() < KEPT_FOR);
-        kept.insert(guest.port, (Instant::now(), told.clone()));
-        told
+        let lookup = self.fetch(client.clone(), guest.port).await;
+        let mut cache = self.lock_cache();
+        cache.retain(|_, (cached_at, _)| cached_at.elapsed() < CACHE_TTL);
+        cache.insert(guest.port, (Instant::now(), lookup.clone()));
+        lookup
     }
 
-    /// What was said a moment ago.
-    fn recall(&self, port: Uuid) -> Option<InstanceLookup> {
-        let kept = self.kept();
-        let (since, told) = kept.get(&port)?;
-        (since.elapsed() < KEPT_FOR).then(|| told.clone())
+    /// Returns the cached result, unless it has expired.
+    fn cached(&self, port: Uuid) -> Option<InstanceLookup> {
+        let cache = self.lock_cache();
+        let (cached_at, lookup) = cache.get(&port)?;
+        (cached_at.elapsed() < CACHE_TTL).then(|| lookup.clone())
     }
 
-    async fn ask(&self, mut client: GuestsClient<Channel>, port: Uuid) -> InstanceLookup {
+    async fn fetch(&self, mut client: GuestsClient<Channel>, port: Uuid) -> InstanceLookup {
         let request = DescribeGuestRequest { port_id: port.to_string() };
-        let late = |_elapsed| Err(Status::deadline_exceeded("it takes too long"));
-        match timeout(ANSWER_WITHIN, client.describe_guest(request)).await.unwrap_or_else(late) {
-            Ok(said) => {
-                self.is_silent.store(false, Ordering::Relaxed);
-                said.into_inner()
+        let timeout_error = |_elapsed| Err(Status::deadline_exceeded("it takes too long"));
+        match timeout(LOOKUP_TIMEOUT, client.describe_guest(request)).await.unwrap_or_else(timeout_error) {
+            Ok(response) => {
+                self.is_failing.store(false, Ordering::Relaxed);
+                response
+                    .into_inner()
                     .guest
-                    .map_or(InstanceLookup::Nothing, |guest| InstanceLookup::Instance(Arc::new(guest)))
+                    .map_or(InstanceLookup::NotAnInstance, |guest| InstanceLookup::Instance(Arc::new(guest)))
             }
             Err(status) => {
-                // However many guests ask, it is said once.
-                if !self.is_silent.swap(true, Ordering::Relaxed) {
+                // Log once per outage instead of once per request.
+                if !self.is_failing.swap(true, Ordering::Relaxed) {
                     let why = self.tls.explain(&status);
                     tracing::warn!(why, "cannot get instance metadata from PlasmaVMC");
                 }
-                InstanceLookup::Silence
+                InstanceLookup::Unavailable
             }
         }
     }
 
-    fn kept(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, InstanceLookup)>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_cache(&self) -> MutexGuard<'_, HashMap<Uuid, (Instant, InstanceLookup)>> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

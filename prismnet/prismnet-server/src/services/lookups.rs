@@ -1,4 +1,5 @@
-//! Answers questions for names: at once if the network knows, else when one of the machine's resolvers does.
+//! The guests' DNS server. It answers queries for port names itself and forwards the rest to the node's
+//! resolvers.
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
 
@@ -10,48 +11,55 @@ use tokio::{
 
 use super::{
     Reply,
-    context::{ServiceContext, apart},
+    context::{ServiceContext, catch_panic},
     directory::Guest,
-    names::{self, Fate},
-    resolvers::{Resolvers, framed},
+    names::{self, Resolution},
+    resolvers::{Resolvers, with_length_prefix},
 };
 use crate::budget::Budget;
 
-/// Questions are short, but may say a lot about who asks.
+/// Queries are short, but EDNS options can enlarge them.
 const QUERY_BYTES_MAX: usize = 4_096;
-/// Questions that wait for resolvers, each of which has a socket.
-const OPEN_OF_GUEST: usize = 64;
+/// The maximum number of forwarded queries in flight per guest. Each one uses a socket.
+const GUEST_IN_FLIGHT_MAX: usize = 64;
 
-/// Answers questions for names.
+/// Serves guests' DNS queries over UDP and TCP.
 #[derive(Debug)]
-pub(super) struct Lookups {
-    reception: ServiceContext,
+pub(super) struct DnsService {
+    service_context: ServiceContext,
     resolvers: Resolvers,
-    /// Where FlashDNS answers.
+    /// The address of FlashDNS.
     zones: Option<SocketAddr>,
-    open: photon_runtime::Budget<u32>,
+    in_flight: photon_runtime::Budget<u32>,
 }
 
-impl Lookups {
-    pub(super) fn new(reception: ServiceContext, resolvers: Resolvers, zones: Option<SocketAddr>) -> Self {
-        Self { reception, resolvers, zones, open: Default::default() }
+impl DnsService {
+    pub(super) fn new(
+        service_context: ServiceContext,
+        resolvers: Resolvers,
+        zones: Option<SocketAddr>,
+    ) -> Self {
+        Self { service_context, resolvers, zones, in_flight: Default::default() }
     }
 
-    /// Answers what comes to a socket. Whoever has to wait keeps nobody else waiting.
-    pub(super) async fn serve(self: Arc<Self>, socket: Arc<UdpSocket>) -> Infallible {
-        let (mut buffer, mut waiting) = (vec![0; QUERY_BYTES_MAX], JoinSet::new());
+    /// Serves UDP queries. Forwarded queries run in their own tasks so that they do not block others.
+    pub(super) async fn serve_udp(self: Arc<Self>, socket: Arc<UdpSocket>) -> Infallible {
+        let mut buffer = vec![0; QUERY_BYTES_MAX];
+        let mut forwarding_tasks = JoinSet::new();
         loop {
-            let (length, peer) = self.reception.receive(&socket, &mut buffer).await;
-            while waiting.try_join_next().is_some() {}
+            let (length, peer) = self.service_context.receive(&socket, &mut buffer).await;
+            while forwarding_tasks.try_join_next().is_some() {}
             let query = &buffer[..length];
-            let Some((interface, guest)) = self.reception.guest(peer.ip()) else { continue };
-            match self.known(&guest, query) {
-                Some(Fate::Answered(reply)) => self.send(&socket, query, ("name", reply), peer).await,
-                Some(Fate::Open) => {
-                    let (lookups, socket, query) = (Arc::clone(&self), Arc::clone(&socket), query.to_vec());
-                    waiting.spawn(async move {
-                        if let Some(reply) = lookups.ask(interface, &guest.project, &query, false).await {
-                            lookups.send(&socket, &query, reply, peer).await;
+            let Some((interface, guest)) = self.service_context.guest(peer.ip()) else { continue };
+            match self.resolve_locally(&guest, query) {
+                Some(Resolution::Answered(reply)) => self.send(&socket, query, ("name", reply), peer).await,
+                Some(Resolution::Forward) => {
+                    let service = Arc::clone(&self);
+                    let socket = Arc::clone(&socket);
+                    let query = query.to_vec();
+                    forwarding_tasks.spawn(async move {
+                        if let Some(reply) = service.forward(interface, &guest.project, &query, false).await {
+                            service.send(&socket, &query, reply, peer).await;
                         }
                     });
                 }
@@ -60,45 +68,50 @@ impl Lookups {
         }
     }
 
-    /// Answers one question after the other, until the guest ends the connection or says what is none.
-    pub(super) async fn talk(&self, mut stream: TcpStream, interface: u32, guest: &Guest) -> io::Result<()> {
+    /// Serves queries sequentially until the guest closes the connection or sends an invalid message.
+    pub(super) async fn serve_tcp(
+        &self,
+        mut stream: TcpStream,
+        interface: u32,
+        guest: &Guest,
+    ) -> io::Result<()> {
         loop {
             let mut query = vec![0; stream.read_u16().await?.into()];
             stream.read_exact(&mut query).await?;
-            let answered = match self.known(guest, &query) {
-                Some(Fate::Answered(reply)) => Some(("name", reply)),
-                Some(Fate::Open) => self.ask(interface, &guest.project, &query, true).await,
+            let response = match self.resolve_locally(guest, &query) {
+                Some(Resolution::Answered(reply)) => Some(("name", reply)),
+                Some(Resolution::Forward) => self.forward(interface, &guest.project, &query, true).await,
                 None => None,
             };
-            let Some((kind, reply)) = answered else { return Ok(()) };
-            stream.write_all(&framed(&reply)?).await?;
-            self.reception.count(kind);
+            let Some((kind, reply)) = response else { return Ok(()) };
+            stream.write_all(&with_length_prefix(&reply)?).await?;
+            self.service_context.count(kind);
         }
     }
 
-    fn known(&self, guest: &Guest, query: &[u8]) -> Option<Fate> {
-        let book = self.reception.book();
-        apart(|| names::answer(&book, guest, query))
+    fn resolve_locally(&self, guest: &Guest, query: &[u8]) -> Option<Resolution> {
+        let directory = self.service_context.directory();
+        catch_panic(|| names::resolve(&directory, guest, query))
     }
 
-    /// What resolvers say, or that nobody does; and what kind of answer it is.
-    async fn ask(
+    /// Forwards a query. Returns a metric label and the response, which is SERVFAIL if forwarding failed.
+    async fn forward(
         &self,
         interface: u32,
         project: &Arc<String>,
         query: &[u8],
-        is_whole: bool,
+        allow_tcp: bool,
     ) -> Option<(&'static str, Vec<u8>)> {
-        let guest_permit = self.open.try_acquire(interface, OPEN_OF_GUEST);
-        let reply = match guest_permit.zip(self.reception.ledger.acquire(project, Budget::Dns)) {
+        let guest_permit = self.in_flight.try_acquire(interface, GUEST_IN_FLIGHT_MAX);
+        let reply = match guest_permit.zip(self.service_context.ledger.acquire(project, Budget::Dns)) {
             Some(_permits) => {
-                super::zones::resolve(self.zones, project, &self.resolvers, query, is_whole).await
+                super::zones::resolve(self.zones, project, &self.resolvers, query, allow_tcp).await
             }
             None => None,
         };
         match reply {
             Some(reply) => Some(("name_outside", reply)),
-            None => names::failure(query).map(|failure| ("name_failed", failure)),
+            None => names::servfail(query).map(|failure| ("name_failed", failure)),
         }
     }
 
@@ -107,10 +120,10 @@ impl Lookups {
         socket: &UdpSocket,
         query: &[u8],
         (kind, reply): (&'static str, Vec<u8>),
-        to: SocketAddr,
+        peer: SocketAddr,
     ) {
-        if let Some(bytes) = names::fitted(query, reply) {
-            self.reception.send(socket, &Reply { kind, bytes }, to).await;
+        if let Some(bytes) = names::truncate_for_udp(query, reply) {
+            self.service_context.send(socket, &Reply { kind, bytes }, peer).await;
         }
     }
 }

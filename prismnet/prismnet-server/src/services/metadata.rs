@@ -1,6 +1,6 @@
-//! Metadata: what guests are told by HTTP about themselves, as EC2 and OpenStack do it. Pure.
+//! The HTTP instance metadata service, compatible with EC2 and OpenStack. Pure.
 //!
-//! A guest that shows a token has to show a good one. Without any, it finds the same, as OpenStack's clients know none.
+//! A token is optional, because OpenStack clients send none. If a request has one, it must be valid.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +17,14 @@ use super::{
     tokens::Tokens,
 };
 
-const TOKEN: &str = "x-aws-ec2-metadata-token";
-const TOKEN_LIFE: &str = "x-aws-ec2-metadata-token-ttl-seconds";
+const TOKEN_HEADER: &str = "x-aws-ec2-metadata-token";
+const TOKEN_TTL_HEADER: &str = "x-aws-ec2-metadata-token-ttl-seconds";
 /// As in EC2.
-const TOKEN_LIFE_MAX_S: u64 = 21_600;
-/// Who passes on what others ask says so.
-const PASSED_ON: &str = "x-forwarded-for";
+const TOKEN_TTL_MAX_S: u64 = 21_600;
+/// Identifies requests that were relayed by a proxy.
+const FORWARDED_FOR_HEADER: &str = "x-forwarded-for";
 
-/// Answers requests for metadata.
+/// Handles metadata requests.
 pub(super) struct Metadata {
     tokens: Tokens,
 }
@@ -34,80 +34,87 @@ impl Metadata {
         Self { tokens: Tokens::new(secret) }
     }
 
-    /// What a guest gets for a request.
-    pub(super) fn answer<B>(
+    /// Returns the response to a guest's request.
+    pub(super) fn respond<B>(
         &self,
-        (guest, told): (&Guest, &InstanceLookup),
+        (guest, lookup): (&Guest, &InstanceLookup),
         request: &Request<B>,
         unix_s: u64,
     ) -> Response<Bytes> {
         let path = request.uri().path();
         match *request.method() {
-            Method::PUT if place(path) == "latest/api/token" => self.token(guest, request, unix_s),
+            Method::PUT if normalize_path(path) == "latest/api/token" => {
+                self.issue_token(guest, request, unix_s)
+            }
             Method::GET | Method::HEAD => {
-                let token = request.headers().get(TOKEN).map(HeaderValue::to_str);
-                let is_good = |token: &str| self.tokens.is_good(token, guest.port, unix_s);
-                if token.is_some_and(|token| !token.is_ok_and(is_good)) {
+                let token = request.headers().get(TOKEN_HEADER).map(HeaderValue::to_str);
+                let is_valid = |token: &str| self.tokens.is_valid(token, guest.port, unix_s);
+                if token.is_some_and(|token| !token.is_ok_and(is_valid)) {
                     return response(StatusCode::UNAUTHORIZED, "the token is invalid or has expired\n");
                 }
-                page(&identity::pages(guest, told), told, &place(path))
+                let pages = identity::pages(guest, lookup);
+                page_response(&pages, lookup, &normalize_path(path))
             }
             _ => {
-                let mut refused = response(StatusCode::METHOD_NOT_ALLOWED, "");
-                refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-                refused
+                let mut rejection = response(StatusCode::METHOD_NOT_ALLOWED, "");
+                rejection.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+                rejection
             }
         }
     }
 
-    fn token<B>(&self, guest: &Guest, request: &Request<B>, unix_s: u64) -> Response<Bytes> {
-        if request.headers().contains_key(PASSED_ON) {
+    fn issue_token<B>(&self, guest: &Guest, request: &Request<B>, unix_s: u64) -> Response<Bytes> {
+        if request.headers().contains_key(FORWARDED_FOR_HEADER) {
             return response(StatusCode::FORBIDDEN, "tokens are not issued to forwarded requests\n");
         }
-        let life = request.headers().get(TOKEN_LIFE);
-        let life_s: Option<u64> = life.and_then(|life| life.to_str().ok()?.parse().ok());
-        match life_s.filter(|life_s| (1..=TOKEN_LIFE_MAX_S).contains(life_s)) {
-            Some(life_s) => {
-                let mut given =
-                    response(StatusCode::OK, self.tokens.give(guest.port, unix_s.saturating_add(life_s)));
-                given.headers_mut().insert(TOKEN_LIFE, life_s.into());
-                given
+        let ttl = request.headers().get(TOKEN_TTL_HEADER);
+        let ttl_s: Option<u64> = ttl.and_then(|ttl| ttl.to_str().ok()?.parse().ok());
+        match ttl_s.filter(|ttl_s| (1..=TOKEN_TTL_MAX_S).contains(ttl_s)) {
+            Some(ttl_s) => {
+                let mut token_response =
+                    response(StatusCode::OK, self.tokens.issue(guest.port, unix_s.saturating_add(ttl_s)));
+                token_response.headers_mut().insert(TOKEN_TTL_HEADER, ttl_s.into());
+                token_response
             }
-            None => {
-                response(StatusCode::BAD_REQUEST, format!("{TOKEN_LIFE}: expected 1 to {TOKEN_LIFE_MAX_S}\n"))
-            }
+            None => response(
+                StatusCode::BAD_REQUEST,
+                format!("{TOKEN_TTL_HEADER}: expected 1 to {TOKEN_TTL_MAX_S}\n"),
+            ),
         }
     }
 }
 
-/// A page, or what is in a folder.
-fn page(pages: &Pages, told: &InstanceLookup, place: &str) -> Response<Bytes> {
-    let found = pages.get(place).cloned();
-    if found.is_none() && matches!(told, InstanceLookup::Silence) && !is_of_network(place) {
-        let mut later =
+/// Responds with a page or a directory listing.
+fn page_response(pages: &Pages, lookup: &InstanceLookup, path: &str) -> Response<Bytes> {
+    let content = pages.get(path).cloned();
+    if content.is_none()
+        && matches!(lookup, InstanceLookup::Unavailable)
+        && !is_complete_without_instance(path)
+    {
+        let mut unavailable =
             response(StatusCode::SERVICE_UNAVAILABLE, "metadata is temporarily unavailable; try again\n");
-        later.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
-        return later;
+        unavailable.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        return unavailable;
     }
-    let Some(text) = found.or_else(|| list(pages, place).map(Bytes::from)) else {
+    let Some(text) = content.or_else(|| list_dir(pages, path).map(Bytes::from)) else {
         return response(StatusCode::NOT_FOUND, "there is no such page\n");
     };
     let mut page = response(StatusCode::OK, text);
-    if place.ends_with(".json") {
+    if path.ends_with(".json") {
         page.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
     page
 }
 
-/// Whether the network alone knows all that is in a folder. Clients believe that a list is whole, and do without what is not in there: a guest
-/// would begin without its keys.
-fn is_of_network(folder: &str) -> bool {
-    matches!(folder, "" | "openstack") || folder.starts_with("latest/meta-data/network")
+/// Whether a directory can be listed completely without PlasmaVMC. Clients assume that a listing is complete,
+/// so a partial one could make a guest boot without its SSH keys.
+fn is_complete_without_instance(dir: &str) -> bool {
+    matches!(dir, "" | "openstack") || dir.starts_with("latest/meta-data/network")
 }
 
-/// The place of a page among [`Pages`]. All versions of a tree, which are dates, are the same.
-fn place(path: &str) -> String {
-    let path = decoded(path);
+/// Converts a request path to a key of [`Pages`]. All API versions, which are dates, map to `latest`.
+fn normalize_path(path: &str) -> String {
+    let path = percent_decode(path);
     let parts = path.split('/').filter(|part| !part.is_empty()).enumerate();
     let is_version =
         |part: &str| part.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'-' | b'.'));
@@ -115,8 +122,8 @@ fn place(path: &str) -> String {
     parts.collect::<Vec<_>>().join("/")
 }
 
-/// A path without percent-encoding, by which cloud-init asks for tags such as `a@b`.
-fn decoded(path: &str) -> String {
+/// Decodes percent-encoding, which cloud-init uses to request tags such as `a@b`.
+fn percent_decode(path: &str) -> String {
     let mut parts = path.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -128,21 +135,21 @@ fn decoded(path: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// What is in a folder, one line for each.
-fn list(pages: &Pages, folder: &str) -> Option<String> {
-    let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
-    // Clients compare versions with those that they know.
-    let mark = if matches!(folder, "" | "openstack") { "" } else { "/" };
-    let inside = pages.keys().filter_map(|path| path.strip_prefix(&prefix));
-    let names: BTreeSet<String> = inside
+/// Lists a directory, one entry per line.
+fn list_dir(pages: &Pages, dir: &str) -> Option<String> {
+    let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
+    // Versions get no trailing slash, because clients compare them with the versions that they support.
+    let dir_suffix = if matches!(dir, "" | "openstack") { "" } else { "/" };
+    let descendants = pages.keys().filter_map(|path| path.strip_prefix(&prefix));
+    let names: BTreeSet<String> = descendants
         .map(|rest| match rest.split_once('/') {
-            Some((name, _)) => format!("{name}{mark}"),
+            Some((name, _)) => format!("{name}{dir_suffix}"),
             None => rest.to_owned(),
         })
         .collect();
-    // What is a page and a folder is a folder for clients.
-    let shown = names.iter().filter(|name| !names.contains(&format!("{name}/")));
-    (!names.is_empty()).then(|| shown.map(String::as_str).collect::<Vec<_>>().join("\n"))
+    // An entry that is both a page and a directory is listed only as a directory.
+    let entries = names.iter().filter(|name| !names.contains(&format!("{name}/")));
+    (!names.is_empty()).then(|| entries.map(String::as_str).collect::<Vec<_>>().join("\n"))
 }
 
 fn response(status: StatusCode, text: impl Into<Bytes>) -> Response<Bytes> {

@@ -1,7 +1,8 @@
-//! Names (RFC 1035): which questions the network answers itself, and what. Pure.
+//! Authoritative DNS (RFC 1035) for the names of ports. Pure.
 //!
-//! A guest sees the ports of its own network and of those that it reaches by routers; the domains of these networks belong to them, so that nobody outside
-//! is asked for their names. A port that is gone has no name from then on, which is why nothing may be remembered.
+//! A guest can resolve the ports of its own network and of the networks that it reaches through routers.
+//! Queries in those networks' domains are not forwarded. Records have a TTL of zero, so a name disappears as
+//! soon as its port is deleted.
 
 use std::net::IpAddr;
 
@@ -16,116 +17,121 @@ use domain::{
 
 use super::{
     directory::{Guest, GuestDirectory},
-    hosts::Hosts,
+    hosts::HostNames,
 };
 
-/// The longest answer that passes everywhere without being cut into fragments.
+/// The largest UDP response that avoids IP fragmentation on any path.
 const DATAGRAM_BYTES_MAX: u16 = 1_232;
-/// Without EDNS (RFC 1035 §2.3.4).
+/// The UDP size limit without EDNS (RFC 1035 §2.3.4).
 const DATAGRAM_BYTES: u16 = 512;
-/// Of one name. More would not fit into a message.
+/// The maximum number of addresses returned for one name, so that they fit in a message.
 const ADDRESSES_MAX: usize = 100;
-const LIFE_S: u32 = 0;
+const TTL_S: u32 = 0;
 
-/// What becomes of a question.
+/// The outcome of resolving a query locally.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Resolution {
     Answered(Vec<u8>),
-    /// Somebody outside may know.
-    Open,
+    /// The name is not local, so the query must be forwarded.
+    Forward,
 }
 
-/// What is known of a name.
-enum Found {
+/// The result of looking up a local name.
+enum LocalLookup {
     Addresses(Vec<IpAddr>),
     Name(String),
-    /// It is one of the network's, and nobody has it.
-    Nobody,
+    /// The name is in a local domain but does not exist.
+    NxDomain,
 }
 
-/// Answers what the network knows itself; `None`: it was no question.
-pub(super) fn answer(book: &GuestDirectory, guest: &Guest, query: &[u8]) -> Option<Fate> {
+/// Resolves a query from the local networks. Returns `None` if the message is not a query.
+pub(super) fn resolve(directory: &GuestDirectory, guest: &Guest, query: &[u8]) -> Option<Resolution> {
     let query = Message::from_octets(query).ok().filter(|query| !query.header().qr())?;
     if query.header().opcode() != Opcode::QUERY {
-        return refuse(&query, Rcode::NOTIMP);
+        return error_response(&query, Rcode::NOTIMP);
     }
-    let Ok(question) = query.sole_question() else { return refuse(&query, Rcode::FORMERR) };
+    let Ok(question) = query.sole_question() else { return error_response(&query, Rcode::FORMERR) };
     if question.qclass() != Class::IN || matches!(question.qtype(), Rtype::AXFR | Rtype::IXFR) {
-        return refuse(&query, Rcode::REFUSED);
+        return error_response(&query, Rcode::REFUSED);
     }
     let name = question.qname().to_string().to_ascii_lowercase();
-    let found = match address_in(&name) {
-        Some(address) => name_of(address, book.hosts(guest)),
-        None => match addresses_of(&name, book.hosts(guest)) {
-            None | Some(Found::Nobody) if name == super::s3::NAME => {
-                let is_usable =
-                    |address: &IpAddr| guest.addresses().any(|(own, _)| own.is_ipv4() == address.is_ipv4());
-                Some(Found::Addresses(prismnet_fabric::SERVICES.into_iter().filter(is_usable).collect()))
+    let lookup = match parse_reverse_name(&name) {
+        Some(address) => reverse_lookup(address, directory.visible_networks(guest)),
+        None => match lookup_addresses(&name, directory.visible_networks(guest)) {
+            None | Some(LocalLookup::NxDomain) if name == super::s3::NAME => {
+                let is_usable = |address: &IpAddr| {
+                    guest.addresses().any(|(guest_ip, _)| guest_ip.is_ipv4() == address.is_ipv4())
+                };
+                Some(LocalLookup::Addresses(
+                    prismnet_fabric::SERVICES.into_iter().filter(is_usable).collect(),
+                ))
             }
-            found => found,
+            lookup => lookup,
         },
     };
-    let Some(found) = found else { return Some(Fate::Open) };
-    let rcode = if matches!(found, Found::Nobody) { Rcode::NXDOMAIN } else { Rcode::NOERROR };
-    let mut reply = begin(&query, rcode)?;
+    let Some(lookup) = lookup else { return Some(Resolution::Forward) };
+    let rcode = if matches!(lookup, LocalLookup::NxDomain) { Rcode::NXDOMAIN } else { Rcode::NOERROR };
+    let mut reply = start_response(&query, rcode)?;
     reply.header_mut().set_aa(true);
-    let (owner, wanted) = (question.qname(), question.qtype());
-    match found {
-        Found::Addresses(addresses) => {
+    let owner = question.qname();
+    let qtype = question.qtype();
+    match lookup {
+        LocalLookup::Addresses(addresses) => {
             for address in addresses.into_iter().take(ADDRESSES_MAX) {
                 match address {
-                    IpAddr::V4(address) if matches!(wanted, Rtype::A | Rtype::ANY) => {
-                        reply.push((owner, Class::IN, LIFE_S, A::new(address))).ok()?;
+                    IpAddr::V4(address) if matches!(qtype, Rtype::A | Rtype::ANY) => {
+                        reply.push((owner, Class::IN, TTL_S, A::new(address))).ok()?;
                     }
-                    IpAddr::V6(address) if matches!(wanted, Rtype::AAAA | Rtype::ANY) => {
-                        reply.push((owner, Class::IN, LIFE_S, Aaaa::new(address))).ok()?;
+                    IpAddr::V6(address) if matches!(qtype, Rtype::AAAA | Rtype::ANY) => {
+                        reply.push((owner, Class::IN, TTL_S, Aaaa::new(address))).ok()?;
                     }
                     _ => {}
                 }
             }
         }
-        Found::Name(name) if matches!(wanted, Rtype::PTR | Rtype::ANY) => {
+        LocalLookup::Name(name) if matches!(qtype, Rtype::PTR | Rtype::ANY) => {
             let name: Name<Vec<u8>> = name.parse().ok()?;
-            reply.push((owner, Class::IN, LIFE_S, Ptr::new(name))).ok()?;
+            reply.push((owner, Class::IN, TTL_S, Ptr::new(name))).ok()?;
         }
-        Found::Name(_) | Found::Nobody => {}
+        LocalLookup::Name(_) | LocalLookup::NxDomain => {}
     }
-    finish(&query, reply).map(Fate::Answered)
+    finish_response(&query, reply).map(Resolution::Answered)
 }
 
-/// Says that nobody could be asked.
-pub(super) fn failure(query: &[u8]) -> Option<Vec<u8>> {
+/// Builds a SERVFAIL response.
+pub(super) fn servfail(query: &[u8]) -> Option<Vec<u8>> {
     let query = Message::from_octets(query).ok()?;
-    finish(&query, begin(&query, Rcode::SERVFAIL)?)
+    finish_response(&query, start_response(&query, Rcode::SERVFAIL)?)
 }
 
-/// What goes into one datagram: an answer, or that it is too long for that. Who hears this asks again by TCP.
-pub(super) fn fitted(query: &[u8], reply: Vec<u8>) -> Option<Vec<u8>> {
+/// Returns `reply` if it fits in a datagram, and otherwise a truncated response that makes the client retry
+/// over TCP.
+pub(super) fn truncate_for_udp(query: &[u8], reply: Vec<u8>) -> Option<Vec<u8>> {
     let query = Message::from_octets(query).ok()?;
-    let accepted = query.opt().map_or(DATAGRAM_BYTES, |opt| opt.udp_payload_size());
-    if reply.len() <= usize::from(accepted.clamp(DATAGRAM_BYTES, DATAGRAM_BYTES_MAX)) {
+    let client_bytes_max = query.opt().map_or(DATAGRAM_BYTES, |opt| opt.udp_payload_size());
+    if reply.len() <= usize::from(client_bytes_max.clamp(DATAGRAM_BYTES, DATAGRAM_BYTES_MAX)) {
         return Some(reply);
     }
-    let mut short = begin(&query, Rcode::NOERROR)?;
-    short.header_mut().set_tc(true);
-    finish(&query, short)
+    let mut truncated = start_response(&query, Rcode::NOERROR)?;
+    truncated.header_mut().set_tc(true);
+    finish_response(&query, truncated)
 }
 
 type ResponseBuilder = AnswerBuilder<Vec<u8>>;
 
-fn refuse(query: &Message<&[u8]>, rcode: Rcode) -> Option<Fate> {
-    finish(query, begin(query, rcode)?).map(Fate::Answered)
+fn error_response(query: &Message<&[u8]>, rcode: Rcode) -> Option<Resolution> {
+    finish_response(query, start_response(query, rcode)?).map(Resolution::Answered)
 }
 
-fn begin(query: &Message<&[u8]>, rcode: Rcode) -> Option<ResponseBuilder> {
+fn start_response(query: &Message<&[u8]>, rcode: Rcode) -> Option<ResponseBuilder> {
     let mut reply = MessageBuilder::new_vec().start_answer(query, rcode).ok()?;
     reply.header_mut().set_ra(true);
     Some(reply)
 }
 
-fn finish(query: &Message<&[u8]>, reply: ResponseBuilder) -> Option<Vec<u8>> {
+fn finish_response(query: &Message<&[u8]>, reply: ResponseBuilder) -> Option<Vec<u8>> {
     let mut reply = reply.additional();
-    // Who speaks EDNS takes an answer without it for one of a server that does not (RFC 6891 §7).
+    // Without an OPT record, an EDNS client would conclude that the server lacks EDNS (RFC 6891 §7).
     if query.opt().is_some() {
         let opt = reply.opt(|opt| {
             opt.set_udp_payload_size(DATAGRAM_BYTES_MAX);
@@ -136,35 +142,38 @@ fn finish(query: &Message<&[u8]>, reply: ResponseBuilder) -> Option<Vec<u8>> {
     Some(reply.finish())
 }
 
-/// Who has a name, if it is in the domain of one of these networks. The first one that knows it counts.
-fn addresses_of<'a>(name: &str, networks: impl Iterator<Item = &'a Hosts>) -> Option<Found> {
-    let mut is_own = false;
+/// Looks up a name if it is in the domain of one of the networks. The first match wins.
+fn lookup_addresses<'a>(name: &str, networks: impl Iterator<Item = &'a HostNames>) -> Option<LocalLookup> {
+    let mut is_authoritative = false;
     for network in networks {
         let Some(host) = name.strip_suffix(network.domain()) else { continue };
-        // The domain itself is there, and has no addresses.
+        // The domain apex exists but has no addresses.
         if host.is_empty() {
-            return Some(Found::Addresses(Vec::new()));
+            return Some(LocalLookup::Addresses(Vec::new()));
         }
         let Some(host) = host.strip_suffix('.') else { continue };
-        // Companies have domains of their own below the default one.
-        is_own |= network.domain() != super::domain("") || !host.contains('.');
+        // Organizations use their own subdomains of the default domain, and those must be forwarded.
+        is_authoritative |= network.domain() != super::domain("") || !host.contains('.');
         let addresses = network.addresses(host);
         if !addresses.is_empty() {
-            return Some(Found::Addresses(addresses.to_vec()));
+            return Some(LocalLookup::Addresses(addresses.to_vec()));
         }
     }
-    is_own.then_some(Found::Nobody)
+    is_authoritative.then_some(LocalLookup::NxDomain)
 }
 
-/// What an address is called, if it belongs to one of these networks.
-fn name_of<'a>(address: IpAddr, mut networks: impl Iterator<Item = &'a Hosts>) -> Option<Found> {
+/// Looks up the name of an address if it belongs to one of the networks.
+fn reverse_lookup<'a>(
+    address: IpAddr,
+    mut networks: impl Iterator<Item = &'a HostNames>,
+) -> Option<LocalLookup> {
     let network = networks.find(|network| network.covers(address))?;
     let name = network.name(address).map(|host| format!("{host}.{}.", network.domain()));
-    Some(name.map_or(Found::Nobody, Found::Name))
+    Some(name.map_or(LocalLookup::NxDomain, LocalLookup::Name))
 }
 
-/// The address that a name stands for under which people look for names (RFC 1035 §3.5, RFC 3596 §2.5).
-fn address_in(name: &str) -> Option<IpAddr> {
+/// Parses a reverse lookup name into its address (RFC 1035 §3.5, RFC 3596 §2.5).
+fn parse_reverse_name(name: &str) -> Option<IpAddr> {
     if let Some(octets) = name.strip_suffix(".in-addr.arpa") {
         let octets: Option<Vec<u8>> = octets.rsplit('.').map(|octet| octet.parse().ok()).collect();
         return <[u8; 4]>::try_from(octets?).ok().map(IpAddr::from);

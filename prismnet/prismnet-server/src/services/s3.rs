@@ -1,4 +1,4 @@
-//! Relays connections to `s3.internal` to the S3 of the guest's own node.
+//! Relays connections to `s3.internal` to the S3 endpoint on the guest's node.
 
 use std::{io, net::SocketAddr, time::Duration};
 
@@ -8,15 +8,15 @@ use tokio::{io::copy_bidirectional_with_sizes, net::TcpStream};
 use super::streams::Limits;
 use crate::budget::Budget;
 
-/// What guests call it.
+/// The host name that guests use.
 pub(super) const NAME: &str = "s3.internal";
-pub(super) const LIMITS: Limits = Limits { of_guest: 256, budget: Budget::S3, lifetime: Duration::MAX };
+pub(super) const LIMITS: Limits = Limits { per_guest: 256, budget: Budget::S3, lifetime: Duration::MAX };
 const BUFFER_BYTES: usize = 32 << 10;
-/// After so much silence, a guest is asked whether it is still there.
+/// The idle time before TCP keepalive probes are sent to the guest.
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
 pub(super) async fn relay(mut guest: TcpStream, s3: SocketAddr) {
-    let relayed: io::Result<_> = async {
+    let result: io::Result<_> = async {
         let mut server = TcpStream::connect(s3).await?;
         server.set_nodelay(true)?;
         guest.set_nodelay(true)?;
@@ -24,7 +24,7 @@ pub(super) async fn relay(mut guest: TcpStream, s3: SocketAddr) {
         copy_bidirectional_with_sizes(&mut guest, &mut server, BUFFER_BYTES, BUFFER_BYTES).await
     }
     .await;
-    if let Err(error) = relayed {
+    if let Err(error) = result {
         tracing::debug!(%error, "a guest's connection to S3 has ended early");
     }
 }

@@ -1,7 +1,8 @@
-//! Frames that the kernel's program cannot finish (`slow_path.h` in `prismnet-ebpf`): packets to fragment, fragments that came early,
-//! VRRP advertisements, and announcements of shared addresses.
+//! Handles the frames that the eBPF program passes to user space (`slow_path.h` in `prismnet-ebpf`): packets
+//! to fragment, out-of-order fragments, VRRP advertisements, and announcements of shared addresses.
 //!
-//! What is sent back arrives again at the interface where it came in, so all rules apply to it. Under a flood, frames are lost here as on any link.
+//! Frames are reinjected at the interface where they arrived, so all rules apply to them. Under a flood,
+//! frames are dropped, as on any link.
 
 mod fragments;
 
@@ -19,7 +20,7 @@ use nix::sys::socket::{LinkAddr, MsgFlags, recvfrom, sendto};
 use photon_runtime::{StartError, Tasks, errors::chain};
 use tokio::{io::Interest, net::UdpSocket, sync::Notify, task::JoinSet, time::sleep};
 
-use super::{context::ServiceContext, directory::ipv4, sockets::datagrams_of, spawn};
+use super::{context::ServiceContext, directory::as_ipv4, sockets::into_tokio_socket, spawn};
 use crate::{
     devices::ServiceNamespace,
     editor::{Author, ClaimAddress, EditError, Editor},
@@ -31,14 +32,15 @@ const FRAGMENT: u8 = 1;
 const DELAY: u8 = 2;
 const CLAIM: u8 = 3;
 const REPLICATE: u8 = 4;
-/// How long a fragment waits for its first one, and how many may wait.
+/// How long an out-of-order fragment is delayed so that the first fragment can arrive, and how many may be
+/// delayed at once.
 const REORDER_TIME: Duration = Duration::from_millis(50);
 const DELAYED_MAX: usize = 1_024;
-/// Ports that get one advertisement.
+/// The maximum number of ports that an advertisement is replicated to.
 const PEERS_MAX: usize = 32;
-/// Announcements of one project that wait to be recorded.
+/// The maximum number of unrecorded announcements per project.
 const PENDING_MAX: usize = 1_024;
-/// After each write, so that no guest can flood the store; and after one that has failed.
+/// The delays after each write, so that a guest cannot flood the store, and after a failed write.
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -47,33 +49,35 @@ type Announcements = VecDeque<(u32, IpAddr)>;
 
 struct SlowPath {
     socket: Arc<UdpSocket>,
-    reception: ServiceContext,
+    service_context: ServiceContext,
     /// Announced addresses by project. Projects take turns.
     pending: Mutex<BTreeMap<Arc<String>, Announcements>>,
     announced: Notify,
 }
 
 pub(super) fn start(
-    room: &ServiceNamespace,
-    reception: &ServiceContext,
+    namespace: &ServiceNamespace,
+    service_context: &ServiceContext,
     editor: &Editor,
     tasks: &Tasks,
 ) -> Result<(), StartError> {
-    let socket = datagrams_of(room.visit(|| photon_addresses::link::open(0, ETHER_TYPE))?.into())?;
-    let path = Arc::new(SlowPath {
+    let packet_socket = namespace.run_inside(|| photon_addresses::link::open(0, ETHER_TYPE))?;
+    let socket = into_tokio_socket(packet_socket.into())?;
+    let slow_path = Arc::new(SlowPath {
         socket,
-        reception: reception.clone(),
+        service_context: service_context.clone(),
         pending: Mutex::default(),
         announced: Notify::new(),
     });
-    spawn(tasks, "slow path", Arc::clone(&path).serve());
-    spawn(tasks, "shared addresses", path.record_claims(editor.clone()));
+    spawn(tasks, "slow path", Arc::clone(&slow_path).serve());
+    spawn(tasks, "shared addresses", slow_path.record_claims(editor.clone()));
     Ok(())
 }
 
 impl SlowPath {
     async fn serve(self: Arc<Self>) -> Infallible {
-        let (mut buffer, mut delayed) = (vec![0; 1 << 16], JoinSet::new());
+        let mut buffer = vec![0; 1 << 16];
+        let mut delayed = JoinSet::new();
         loop {
             let receive =
                 || recvfrom::<LinkAddr>(self.socket.as_raw_fd(), &mut buffer).map_err(io::Error::from);
@@ -89,17 +93,18 @@ impl SlowPath {
             };
             let interface = u32::from_be_bytes([a, b, c, d]);
             let frames = match task {
-                FRAGMENT => fragments::cut(frame, u16::from_be_bytes([high, low]).into()),
+                FRAGMENT => fragments::split(frame, u16::from_be_bytes([high, low]).into()),
                 REPLICATE => self.replicas(interface, frame),
                 CLAIM => {
-                    self.note_claim(interface, frame);
+                    self.enqueue_claim(interface, frame);
                     None
                 }
                 DELAY if delayed.len() < DELAYED_MAX => {
-                    let (path, frame) = (Arc::clone(&self), frame.to_vec());
+                    let slow_path = Arc::clone(&self);
+                    let frame = frame.to_vec();
                     delayed.spawn(async move {
                         sleep(REORDER_TIME).await;
-                        path.reinject(&link, interface, &frame);
+                        slow_path.reinject(&link, interface, &frame);
                     });
                     None
                 }
@@ -120,28 +125,32 @@ impl SlowPath {
         }
     }
 
-    /// A copy of an advertisement for each port that could share an address with its sender, addressed to it as the next hop.
+    /// A copy of an advertisement for each port that could share an address with its sender, addressed to it
+    /// as the next hop.
     fn replicas(&self, interface: u32, frame: &[u8]) -> Option<Vec<Vec<u8>>> {
-        let book = self.reception.book();
-        let (sender, rest) = (book.guest(interface)?, frame.get(6..)?);
-        let peers = book.hosts(sender).next()?.net.ports().iter().filter(|(id, port)| {
-            let shares = port.pairs.iter().any(|pair| {
+        let directory = self.service_context.directory();
+        let sender = directory.guest(interface)?;
+        let rest = frame.get(6..)?;
+        let peers = directory.visible_networks(sender).next()?.net.ports().iter().filter(|(id, port)| {
+            let shares_address = port.pairs.iter().any(|pair| {
                 !sender.record.is_guarded
-                    || sender.record.pairs.iter().any(|own| crate::ipam::overlap(own.prefix, pair.prefix))
+                    || sender
+                        .record
+                        .pairs
+                        .iter()
+                        .any(|sender_pair| crate::ipam::overlap(sender_pair.prefix, pair.prefix))
             });
-            **id != sender.port && port.binding.is_some() && (shares || !port.is_guarded)
+            **id != sender.port && port.binding.is_some() && (shares_address || !port.is_guarded)
         });
-        let addresses = peers.filter_map(|(_, port)| port.addresses.iter().find_map(|own| ipv4(own.address)));
-        Some(
-            addresses
-                .take(PEERS_MAX)
-                .map(|address| [&[0x0a, 0x52], &address.octets()[..], rest].concat())
-                .collect(),
-        )
+        let addresses =
+            peers.filter_map(|(_, port)| port.addresses.iter().find_map(|fixed| as_ipv4(fixed.address)));
+        let replicas =
+            addresses.take(PEERS_MAX).map(|address| [&[0x0a, 0x52], &address.octets()[..], rest].concat());
+        Some(replicas.collect())
     }
 
-    fn note_claim(&self, interface: u32, frame: &[u8]) {
-        // The sender of ARP, or the target of a neighbour advertisement.
+    fn enqueue_claim(&self, interface: u32, frame: &[u8]) {
+        // The ARP sender address, or the target of a neighbour advertisement.
         let address = match frame.get(12..14) {
             Some([8, 6]) => {
                 frame.get(28..).and_then(|rest| rest.first_chunk::<4>()).map(|octets| IpAddr::from(*octets))
@@ -150,7 +159,8 @@ impl SlowPath {
                 frame.get(62..).and_then(|rest| rest.first_chunk::<16>()).map(|octets| IpAddr::from(*octets))
             }
         };
-        let project = self.reception.book().guest(interface).map(|guest| Arc::clone(&guest.project));
+        let project =
+            self.service_context.directory().guest(interface).map(|guest| Arc::clone(&guest.project));
         let Some((project, address)) = project.zip(address) else { return };
         let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = pending.entry(project).or_default();
@@ -169,9 +179,9 @@ impl SlowPath {
             }
             for (interface, address) in round {
                 let Some((project, claim)) = self.claim(interface, address) else { continue };
-                let written = editor.edit(&project, &author, &claim).await;
+                let result = editor.edit(&project, &author, &claim).await;
                 sleep(WRITE_PAUSE).await;
-                if let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) = written {
+                if let Err(error @ (EditError::Store(_) | EditError::Busy | EditError::Contended)) = result {
                     tracing::warn!(error = %chain(&error), %address, "could not move a shared address; trying again");
                     sleep(RETRY_PAUSE).await;
                     let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
@@ -188,12 +198,14 @@ impl SlowPath {
         pending.values_mut().filter_map(VecDeque::pop_front).collect()
     }
 
-    /// The change that gives an address to a guest, and its project; `None`: it has the address, or may not have it.
+    /// Returns the guest's project and the edit that assigns `address` to the guest. Returns `None` if the
+    /// guest already holds the address or may not claim it.
     fn claim(&self, interface: u32, address: IpAddr) -> Option<(Arc<String>, ClaimAddress)> {
-        let book = self.reception.book();
-        let guest = book.guest(interface).filter(|guest| guest.network.may_claim(&guest.record, address))?;
+        let directory = self.service_context.directory();
+        let guest =
+            directory.guest(interface).filter(|guest| guest.network.may_claim(&guest.record, address))?;
         let (latest, holder) =
-            book.hosts(guest).next()?.net.claims.get(&address).copied().unwrap_or_default();
+            directory.visible_networks(guest).next()?.net.claims.get(&address).copied().unwrap_or_default();
         let number = photon_records::unix_ms().max(latest + 1);
         (holder != guest.port)
             .then(|| (Arc::clone(&guest.project), ClaimAddress { port: guest.port, address, number }))

@@ -1,4 +1,5 @@
-//! The sockets at which guests ask. They belong to the network namespace of the thread that opens them, whoever uses them later.
+//! The listening sockets of the guest services. A socket stays in the network namespace of the thread that
+//! opened it, regardless of which thread uses it.
 
 use std::{
     io,
@@ -15,76 +16,73 @@ use nix::{
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
-const DHCP: u16 = 67;
-const DHCP_6: u16 = 547;
-const NAMES: u16 = 53;
-const METADATA: u16 = 80;
-const S3: u16 = 9000;
-/// The kernel keeps so many connections until they are accepted.
+const DHCP_PORT: u16 = 67;
+const DHCPV6_PORT: u16 = 547;
+const DNS_PORT: u16 = 53;
+const METADATA_PORT: u16 = 80;
+const S3_PORT: u16 = 9000;
 const BACKLOG: i32 = 1_024;
 /// Holds the bursts that several projects may send within their packet rates.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
-/// Whatever a guest thinks of its network's size, segments of that many bytes reach it.
-const SEGMENT_BYTES: u32 = 1_220;
-/// Of neighbours alone: each router takes one away (RFC 4861 §6.1.2).
-const HOPS_OF_NEIGHBORS: u32 = 255;
+/// Segments of this size reach a guest regardless of the MTU that it has configured.
+const TCP_MSS: u32 = 1_220;
+/// Neighbour discovery requires this hop limit, which proves that no router forwarded the packet (RFC 4861
+/// §6.1.2).
+const NDP_HOP_LIMIT: u32 = 255;
 const ROUTER_SOLICITATION: usize = 133;
 /// `ICMPV6_FILTER` in `linux/icmpv6.h`.
 const FILTER: libc::c_int = 1;
 
-/// The sockets of one family of addresses.
+/// The sockets of one address family.
 pub(super) struct Sockets {
     pub(super) dhcp: Socket,
-    pub(super) names: Socket,
-    /// For names that are too long for a datagram.
-    pub(super) long_names: Socket,
+    pub(super) dns_udp: Socket,
+    pub(super) dns_tcp: Socket,
     pub(super) metadata: Socket,
     pub(super) s3: Socket,
-    /// Of IPv6 alone.
+    /// Receives router solicitations. IPv6 only.
     pub(super) solicitations: Option<Socket>,
 }
 
 impl Sockets {
-    /// Opens them at all addresses that the namespace has, or will have.
+    /// Binds the sockets to the wildcard address `ip`, which also covers addresses added later.
     pub(super) fn open(ip: IpAddr) -> io::Result<Self> {
         Ok(Self {
-            dhcp: datagrams(ip, if ip.is_ipv4() { DHCP } else { DHCP_6 })?,
-            names: datagrams(ip, NAMES)?,
-            long_names: streams(ip, NAMES)?,
-            metadata: streams(ip, METADATA)?,
-            s3: streams(ip, S3)?,
-            solicitations: ip.is_ipv6().then(solicitations).transpose()?,
+            dhcp: bind_udp(ip, if ip.is_ipv4() { DHCP_PORT } else { DHCPV6_PORT })?,
+            dns_udp: bind_udp(ip, DNS_PORT)?,
+            dns_tcp: listen_tcp(ip, DNS_PORT)?,
+            metadata: listen_tcp(ip, METADATA_PORT)?,
+            s3: listen_tcp(ip, S3_PORT)?,
+            solicitations: ip.is_ipv6().then(open_solicitation_socket).transpose()?,
         })
     }
 }
 
-/// Opens a port for datagrams.
-fn datagrams(ip: IpAddr, port: u16) -> io::Result<Socket> {
+fn bind_udp(ip: IpAddr, port: u16) -> io::Result<Socket> {
     open(Type::DGRAM, Protocol::UDP, (ip, port).into())
 }
 
-/// Opens a port for connections.
-fn streams(ip: IpAddr, port: u16) -> io::Result<Socket> {
+fn listen_tcp(ip: IpAddr, port: u16) -> io::Result<Socket> {
     let socket = open(Type::STREAM, Protocol::TCP, (ip, port).into())?;
-    socket.set_tcp_mss(SEGMENT_BYTES)?;
+    socket.set_tcp_mss(TCP_MSS)?;
     socket.listen(BACKLOG)?;
     Ok(socket)
 }
 
-/// Opens what hears guests look for routers.
-fn solicitations() -> io::Result<Socket> {
+/// Opens a raw ICMPv6 socket that receives only router solicitations.
+fn open_solicitation_socket() -> io::Result<Socket> {
     let socket = Socket::new(Domain::IPV6, Type::RAW, Some(Protocol::ICMPV6))?;
     socket.set_nonblocking(true)?;
-    socket.set_unicast_hops_v6(HOPS_OF_NEIGHBORS)?;
-    // A bit that is set keeps a type out.
+    socket.set_unicast_hops_v6(NDP_HOP_LIMIT)?;
+    // A set bit blocks that ICMPv6 type.
     let mut types = [u32::MAX; 8];
     types[ROUTER_SOLICITATION / 32] &= !(1 << (ROUTER_SOLICITATION % 32));
     let length = libc::socklen_t::try_from(size_of_val(&types)).map_err(io::Error::other)?;
-    // SAFETY: the kernel reads as many bytes of the array as it has.
-    let set = unsafe {
+    // SAFETY: `types` is valid for reads of `length` bytes.
+    let result = unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_ICMPV6, FILTER, types.as_ptr().cast(), length)
     };
-    Errno::result(set)?;
+    Errno::result(result)?;
     Ok(socket)
 }
 
@@ -99,14 +97,13 @@ fn open(kind: Type, protocol: Protocol, address: SocketAddr) -> io::Result<Socke
     Ok(socket)
 }
 
-/// Hands a socket for datagrams to the runtime. One that is for packets of another protocol does the same.
-pub(super) fn datagrams_of(socket: Socket) -> io::Result<Arc<UdpSocket>> {
+/// Registers a datagram socket with Tokio. This also works for raw and packet sockets.
+pub(super) fn into_tokio_socket(socket: Socket) -> io::Result<Arc<UdpSocket>> {
     setsockopt(&socket, RcvBufForce, &RECEIVE_BUFFER_BYTES)
         .or_else(|_denied| socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES))?;
     UdpSocket::from_std(socket.into()).map(Arc::new)
 }
 
-/// Hands a socket for connections to the runtime.
-pub(super) fn streams_of(socket: Socket) -> io::Result<TcpListener> {
+pub(super) fn into_tokio_listener(socket: Socket) -> io::Result<TcpListener> {
     TcpListener::from_std(socket.into())
 }

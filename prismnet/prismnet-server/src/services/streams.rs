@@ -1,4 +1,4 @@
-//! Connections of guests: for names that are too long for a datagram, and for metadata.
+//! Accepts guests' TCP connections, and serves the metadata service over them.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,52 +15,53 @@ use tokio::{
 use super::{context::ServiceContext, directory::Guest, instances::Instances, metadata::Metadata};
 use crate::budget::Budget;
 
-/// How many connections there may be, and for how long.
+/// Limits on the number and lifetime of connections.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    pub(super) of_guest: usize,
+    pub(super) per_guest: usize,
     pub(super) budget: Budget,
     pub(super) lifetime: Duration,
 }
 
 pub(super) const DNS: Limits =
-    Limits { of_guest: 16, budget: Budget::Dns, lifetime: Duration::from_secs(30) };
+    Limits { per_guest: 16, budget: Budget::Dns, lifetime: Duration::from_secs(30) };
 pub(super) const METADATA: Limits = Limits { budget: Budget::Metadata, ..DNS };
-/// A connection ends this long after its port at the latest.
+/// A connection is closed at most this long after its port is detached.
 const PORT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-const HEAD_WITHIN: Duration = Duration::from_secs(5);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(5);
 const HEAD_BYTES_MAX: usize = 8 << 10;
-const PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Accepts the connections of guests, and has each of them talked to.
+/// Accepts guests' connections and runs `handler` for each, within `limits`.
 pub(super) async fn accept<T>(
     listener: TcpListener,
-    reception: ServiceContext,
+    service_context: ServiceContext,
     limits: Limits,
-    talk: impl Fn(TcpStream, u32, Arc<Guest>) -> T,
+    handler: impl Fn(TcpStream, u32, Arc<Guest>) -> T,
 ) -> Infallible
 where
     T: Future<Output = ()> + Send + 'static,
 {
     let per_guest = photon_runtime::Budget::default();
-    let mut talks = JoinSet::new();
+    let mut connections = JoinSet::new();
     loop {
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
-            Some(_ended) = talks.join_next() => continue,
+            Some(_finished) = connections.join_next() => continue,
         };
         match accepted {
             Ok((stream, peer)) => {
-                let Some((interface, guest)) = reception.guest(peer.ip()) else { continue };
-                let Some(project_permit) = reception.ledger.acquire(&guest.project, limits.budget) else {
+                let Some((interface, guest)) = service_context.guest(peer.ip()) else { continue };
+                let Some(project_permit) = service_context.ledger.acquire(&guest.project, limits.budget)
+                else {
                     continue;
                 };
-                let Some(guest_permit) = per_guest.try_acquire(interface, limits.of_guest) else { continue };
-                let talk = timeout(limits.lifetime, talk(stream, interface, guest));
-                let unplugged = until_unplugged(reception.clone(), interface);
-                talks.spawn(async move {
+                let Some(guest_permit) = per_guest.try_acquire(interface, limits.per_guest) else { continue };
+                let connection = timeout(limits.lifetime, handler(stream, interface, guest));
+                let unplugged = until_unplugged(service_context.clone(), interface);
+                connections.spawn(async move {
                     tokio::select! {
-                        _ = talk => {}
+                        _ = connection => {}
                         () = unplugged => {}
                     }
                     drop((guest_permit, project_permit));
@@ -68,7 +69,7 @@ where
             }
             Err(error) => {
                 tracing::warn!(%error, "connections of guests cannot be accepted at the moment");
-                sleep(PAUSE).await;
+                sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
@@ -76,33 +77,35 @@ where
 
 /// Polls, because waking every connection at each change of the directory would cost more.
 async fn until_unplugged(context: ServiceContext, interface: u32) {
-    while context.book().guest(interface).is_some() {
+    while context.directory().guest(interface).is_some() {
         sleep(PORT_CHECK_INTERVAL).await;
     }
 }
 
-/// Answers a guest's requests for metadata.
-pub(super) async fn tell(
+/// Serves metadata requests on one connection.
+pub(super) async fn serve_metadata(
     stream: TcpStream,
     guest: Arc<Guest>,
     metadata: Arc<Metadata>,
     instances: Arc<Instances>,
-    reception: ServiceContext,
+    service_context: ServiceContext,
 ) {
-    let (guest, metadata, instances) = (&*guest, &*metadata, &*instances);
-    let answer = service_fn(|request: Request<Incoming>| {
-        reception.count("metadata");
+    let guest = &*guest;
+    let metadata = &*metadata;
+    let instances = &*instances;
+    let service = service_fn(|request: Request<Incoming>| {
+        service_context.count("metadata");
         async move {
-            let told = instances.of(guest).await;
-            let answer = metadata.answer((guest, &told), &request, photon_records::unix_ms() / 1_000);
-            Ok::<_, Infallible>(answer.map(Body::from))
+            let lookup = instances.lookup(guest).await;
+            let response = metadata.respond((guest, &lookup), &request, photon_records::unix_ms() / 1_000);
+            Ok::<_, Infallible>(response.map(Body::from))
         }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_WITHIN).max_buf_size(HEAD_BYTES_MAX);
-    // Simple clients have nothing more to say once they have asked, and still listen.
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
+    // Simple clients close their sending side after the request and still expect the response.
     http.half_close(true);
-    if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).await {
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).await {
         tracing::debug!(%error, "a guest's connection has ended early");
     }
 }

@@ -1,4 +1,5 @@
-//! Resolves names for guests: by FlashDNS where it has the zone, and otherwise by the node's resolvers.
+//! Resolves names for guests through FlashDNS if it hosts the zone, and otherwise through the node's
+//! resolvers.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -13,9 +14,9 @@ use tokio::time::timeout;
 
 use super::resolvers::{Resolvers, exchange};
 
-/// It is on the same node.
+/// Short, because FlashDNS runs on the same node.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// CNAME records that lead from one zone to another.
+/// The maximum number of cross-zone CNAME records to follow.
 const ALIASES_MAX: usize = 8;
 /// The EDNS option with the guest's project. FlashDNS then refuses other projects' unapproved zones.
 const PROJECT_OPTION: OptionCode = OptionCode::from_int(65_051);
@@ -25,26 +26,26 @@ const OPT_BYTES: usize = 11;
 
 type Reply = Message<Vec<u8>>;
 
-/// The answer to a query; `None`: nobody answers.
+/// Resolves a query. Returns `None` if no server responds.
 pub(super) async fn resolve(
-    zones: Option<SocketAddr>,
+    flashdns: Option<SocketAddr>,
     project: &str,
     resolvers: &Resolvers,
     query: &[u8],
-    is_whole: bool,
+    allow_tcp: bool,
 ) -> Option<Vec<u8>> {
-    let Some(mut reply) = authoritative(zones, project, query).await else {
-        return resolvers.ask(query, is_whole).await;
+    let Some(mut reply) = query_authoritative(flashdns, project, query).await else {
+        return resolvers.resolve(query, allow_tcp).await;
     };
     // A guest's stub resolver does not follow a CNAME by itself.
     for _ in 0..ALIASES_MAX {
-        let Some(next) = follow_up(&reply) else { break };
-        let rest = match authoritative(zones, project, &next).await {
-            Some(rest) => rest,
-            None => Message::from_octets(resolvers.ask(&next, true).await?).ok()?,
+        let Some(target_query) = cname_target_query(&reply) else { break };
+        let target_reply = match query_authoritative(flashdns, project, &target_query).await {
+            Some(target_reply) => target_reply,
+            None => Message::from_octets(resolvers.resolve(&target_query, true).await?).ok()?,
         };
-        reply = joined(&reply, &rest)?;
-        if rest.header_counts().ancount() == 0 {
+        reply = merge_answers(&reply, &target_reply)?;
+        if target_reply.header_counts().ancount() == 0 {
             break;
         }
     }
@@ -52,16 +53,16 @@ pub(super) async fn resolve(
     Some(reply.into_octets())
 }
 
-async fn authoritative(zones: Option<SocketAddr>, project: &str, query: &[u8]) -> Option<Reply> {
-    let zones = zones?;
+async fn query_authoritative(flashdns: Option<SocketAddr>, project: &str, query: &[u8]) -> Option<Reply> {
+    let flashdns = flashdns?;
     let query = Message::from_octets(query).ok()?;
     let tagged = with_project(&query, project)?;
-    let reply = timeout(TIMEOUT, exchange(zones, &tagged, true)).await.ok()?.ok();
+    let reply = timeout(TIMEOUT, exchange(flashdns, &tagged, true)).await.ok()?.ok();
     let reply = reply.filter(|reply| reply.header().aa())?;
     if query.opt().is_none() && reply.opt().is_some() { without_edns(reply) } else { Some(reply) }
 }
 
-/// The guest's question with its project, and without the guest's own options.
+/// Rebuilds a query with the project option, dropping the guest's own EDNS options.
 fn with_project(query: &Message<&[u8]>, project: &str) -> Option<Vec<u8>> {
     let length = u16::try_from(project.len()).ok()?;
     let mut builder = MessageBuilder::new_vec().question();
@@ -88,25 +89,26 @@ fn without_edns(reply: Reply) -> Option<Reply> {
 }
 
 /// The query for the target of the CNAME that an answer ends with.
-fn follow_up(reply: &Reply) -> Option<Vec<u8>> {
-    let wanted = reply.sole_question().ok()?.qtype();
+fn cname_target_query(reply: &Reply) -> Option<Vec<u8>> {
+    let qtype = reply.sole_question().ok()?.qtype();
     let last = reply.answer().ok()?.last()?.ok()?;
     if last.rtype() != Rtype::CNAME
-        || matches!(wanted, Rtype::CNAME | Rtype::ANY)
+        || matches!(qtype, Rtype::CNAME | Rtype::ANY)
         || reply.header().rcode() != Rcode::NOERROR
     {
         return None;
     }
     let mut query = MessageBuilder::new_vec().question();
     query.header_mut().set_rd(true);
-    query.push((reply.canonical_name()?, wanted)).ok()?;
+    query.push((reply.canonical_name()?, qtype)).ok()?;
     Some(query.finish())
 }
 
-fn joined(first: &Reply, rest: &Reply) -> Option<Reply> {
-    let mut reply = MessageBuilder::new_vec().start_answer(first, rest.header().rcode()).ok()?;
-    for record in first.answer().ok()?.chain(rest.answer().ok()?) {
-        reply.push(record.ok()?.into_any_record::<AllRecordData<_, ParsedName<_>>>().ok()?).ok()?;
+fn merge_answers(first: &Reply, target_reply: &Reply) -> Option<Reply> {
+    let mut reply = MessageBuilder::new_vec().start_answer(first, target_reply.header().rcode()).ok()?;
+    for record in first.answer().ok()?.chain(target_reply.answer().ok()?) {
+        let record = record.ok()?.into_any_record::<AllRecordData<_, ParsedName<_>>>().ok()?;
+        reply.push(record).ok()?;
     }
     Some(reply.into_message())
 }

@@ -1,22 +1,22 @@
-//! Security groups, as people ask for them.
+//! Validates security group requests.
 
 use prismnet_proto::v1::SecurityGroupSpec;
 
-use super::{Invalid, name, notes::notes, text};
-use crate::metadata::records::{GroupRecord, Notes, Stamp};
+use super::{Invalid, notes::notes, validate_name, validate_text};
+use crate::metadata::records::{Annotations, GroupRecord, Stamp};
 
-/// A security group, without its rules.
-pub(crate) fn group(spec: &SecurityGroupSpec, before: Option<GroupRecord>) -> Result<GroupRecord, Invalid> {
-    let before = before.unwrap_or_else(|| GroupRecord {
+/// Applies `spec` to an existing or new security group. Rules are validated separately.
+pub(crate) fn group(spec: &SecurityGroupSpec, current: Option<GroupRecord>) -> Result<GroupRecord, Invalid> {
+    let current = current.unwrap_or_else(|| GroupRecord {
         name: String::new(),
         description: String::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     });
     Ok(GroupRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }

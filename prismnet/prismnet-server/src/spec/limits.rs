@@ -1,4 +1,4 @@
-//! Quotas, as operators ask for them.
+//! Validates quota requests.
 
 use photon_records::MetadataKind;
 use prismnet_proto::v1::Limit;
@@ -7,32 +7,34 @@ use super::{Invalid, quoted};
 use crate::{
     budget::{Budget, EXTERNAL_ADDRESS},
     metadata::keys::Kind,
-    quota::resource,
+    quota::resource_name,
 };
 
 /// The subject of a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Limited {
+pub(crate) enum LimitKind {
     Count(Kind),
     Metadata(MetadataKind),
     Budget(&'static str),
 }
 
-/// How many there may be of which kinds.
-pub(crate) fn limits(wanted: &[Limit]) -> Result<Vec<(Limited, u64)>, Invalid> {
-    let mut known = Kind::ALL.map(|kind| (resource(kind), Limited::Count(kind))).to_vec();
+/// Parses limits and rejects unknown resource names.
+pub(crate) fn limits(requested: &[Limit]) -> Result<Vec<(LimitKind, u64)>, Invalid> {
+    let mut resources = Kind::ALL.map(|kind| (resource_name(kind), LimitKind::Count(kind))).to_vec();
     let budgets = Budget::ALL.map(Budget::name).into_iter().chain([EXTERNAL_ADDRESS]);
-    known.extend(budgets.map(|name| (name, Limited::Budget(name))));
-    known.extend(
-        [MetadataKind::Records, MetadataKind::Bytes].map(|kind| (kind.name(), Limited::Metadata(kind))),
+    resources.extend(budgets.map(|name| (name, LimitKind::Budget(name))));
+    resources.extend(
+        [MetadataKind::Records, MetadataKind::Bytes].map(|kind| (kind.name(), LimitKind::Metadata(kind))),
     );
-    let read = |(index, Limit { resource: named, limit }): (usize, &Limit)| {
-        let found = known.iter().find(|(name, _)| name == named);
-        let accepted = || known.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
-        let unknown = || Invalid::new("resource", quoted(named), accepted()).within("limits", index);
-        Ok::<_, Invalid>((found.ok_or_else(unknown)?.1, *limit))
+    let parse = |(index, Limit { resource: requested_name, limit }): (usize, &Limit)| {
+        let entry = resources.iter().find(|(name, _)| name == requested_name);
+        let accepted = || resources.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        let unknown =
+            || Invalid::new("resource", quoted(requested_name), accepted()).at_index("limits", index);
+        let (_, limit_kind) = entry.ok_or_else(unknown)?;
+        Ok::<_, Invalid>((*limit_kind, *limit))
     };
-    wanted.iter().enumerate().map(read).collect()
+    requested.iter().enumerate().map(parse).collect()
 }
 
 #[cfg(test)]
@@ -40,10 +42,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_are_called_as_in_neutron() {
+    fn resource_names_match_neutron() {
         let limit = |resource: &str| Limit { resource: resource.to_owned(), limit: 7 };
-        assert_eq!(limits(&[limit("floatingip")]).unwrap(), [(Limited::Count(Kind::FloatingIp), 7)]);
-        let refused = limits(&[limit("port"), limit("trunk")]).unwrap_err().to_string();
-        assert!(refused.starts_with(r#"limits[1].resource: "trunk" is not accepted; accepted: network, "#));
+        assert_eq!(limits(&[limit("floatingip")]).unwrap(), [(LimitKind::Count(Kind::FloatingIp), 7)]);
+        let error = limits(&[limit("port"), limit("trunk")]).unwrap_err().to_string();
+        assert!(error.starts_with(r#"limits[1].resource: "trunk" is not accepted; accepted: network, "#));
     }
 }

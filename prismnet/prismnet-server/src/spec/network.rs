@@ -1,99 +1,100 @@
-//! Networks, as people ask for them.
+//! Validates network requests.
 
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 use prismnet_proto::v1::NetworkSpec;
 
-use super::{Invalid, TEXT_BYTES_MAX, dns, fixed, in_range, name, notes::notes, quoted, text};
-use crate::metadata::records::{HostRecord, NetworkRecord, Notes, PhysicalRecord, Stamp};
+use super::{
+    Invalid, TEXT_BYTES_MAX, ensure_unchanged, in_range, notes::notes, quoted, validate_dns_name,
+    validate_name, validate_text,
+};
+use crate::metadata::records::{Annotations, HostRecord, NetworkRecord, PhysicalRecord, Stamp};
 
-/// IPv4 needs the least of them (RFC 791).
+/// The lower bound is the IPv4 minimum (RFC 791).
 const MTU: RangeInclusive<u32> = 68..=9_000;
-/// What IPv6 needs (RFC 8200 §5).
-pub(crate) const MTU_OF_IPV6: u16 = 1_280;
-/// What machines carry to each other in packets of 1,500 bytes, of which VXLAN needs 50.
-const MTU_OF_OVERLAY: u16 = 1_450;
-const MTU_OF_PHYSICAL: u16 = 1_500;
+/// The minimum MTU for IPv6 (RFC 8200 §5).
+pub(crate) const IPV6_MTU_MIN: u16 = 1_280;
+/// A 1,500-byte underlay MTU minus 50 bytes of VXLAN overhead.
+const DEFAULT_OVERLAY_MTU: u16 = 1_450;
+const DEFAULT_PHYSICAL_MTU: u16 = 1_500;
 const VLAN: RangeInclusive<u32> = 1..=4_094;
 
-/// A network. Its number is not people's to say.
+/// Applies `spec` to an existing or new network. The VNI is assigned later.
 pub(crate) fn network(
     spec: &NetworkSpec,
-    before: Option<NetworkRecord>,
+    current: Option<NetworkRecord>,
     is_operator: bool,
 ) -> Result<NetworkRecord, Invalid> {
-    let before = match before {
-        Some(before) => {
-            let (name, vlan) = match &before.physical {
+    let current = match current {
+        Some(current) => {
+            let (name, vlan) = match &current.physical {
                 Some(physical) => (physical.name.as_str(), physical.vlan.unwrap_or(0)),
                 None => ("", 0),
             };
-            fixed("physical_network", spec.physical_network.as_deref(), name)?;
-            fixed("vlan_id", spec.vlan_id, u32::from(vlan))?;
-            before
+            ensure_unchanged("physical_network", spec.physical_network.as_deref(), name)?;
+            ensure_unchanged("vlan_id", spec.vlan_id, u32::from(vlan))?;
+            current
         }
-        None => new_network(physical(spec, is_operator)?),
+        None => new_network(parse_physical(spec, is_operator)?),
     };
     Ok(NetworkRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         mtu: match spec.mtu {
             Some(mtu) => u16::try_from(in_range("mtu", mtu, MTU)?).unwrap_or(u16::MAX),
-            None => before.mtu,
+            None => current.mtu,
         },
-        is_shared: for_operators("shared", spec.shared, before.is_shared, is_operator)?,
-        is_external: for_operators("external", spec.external, before.is_external, is_operator)?,
-        guards_ports: spec.port_security_enabled.unwrap_or(before.guards_ports),
+        is_shared: operator_only_flag("shared", spec.shared, current.is_shared, is_operator)?,
+        is_external: operator_only_flag("external", spec.external, current.is_external, is_operator)?,
+        guards_ports: spec.port_security_enabled.unwrap_or(current.guards_ports),
         dns_domain: match &spec.dns_domain {
-            Some(wanted) => dns("dns_domain", wanted, true)?,
-            None => before.dns_domain,
+            Some(requested) => validate_dns_name("dns_domain", requested, true)?,
+            None => current.dns_domain,
         },
-        is_unrecorded: spec.flow_records.map_or(before.is_unrecorded, |is_recorded| !is_recorded),
+        is_unrecorded: spec.flow_records.map_or(current.is_unrecorded, |is_recorded| !is_recorded),
         has_nat: match spec.nat {
-            Some(true) if before.physical.is_some() => {
+            Some(true) if current.physical.is_some() => {
                 return Err(Invalid::new(
                     "nat",
                     true,
                     "false in a physical network, which has its own gateway",
                 ));
             }
-            wanted => wanted.unwrap_or(before.has_nat),
+            requested => requested.unwrap_or(current.has_nat),
         },
         allowed_projects: match &spec.allowed_projects {
             Some(projects) if projects.texts == ["*"] => None,
             Some(projects) => Some(projects.texts.iter().cloned().collect()),
-            None => before.allowed_projects,
+            None => current.allowed_projects,
         },
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
-/// The MTU of a new network, unless the links of the nodes take less.
+/// Returns a new network's MTU, lowered to what the nodes' links can carry.
 pub(crate) fn fitting_mtu(network: &NetworkRecord, hosts: &[HostRecord]) -> u16 {
     let limits = hosts.iter().filter_map(|host| {
         let links = host.links.as_ref()?;
         let tunnel = links.mtu.map(|mtu| mtu.saturating_sub(if host.address.is_ipv4() { 50 } else { 70 }));
         match &network.physical {
-            // Its ports on two nodes talk by VXLAN as well.
-            Some(physical) => links
-                .physical_mtus
-                .get(&physical.name)
-                .copied()
-                .into_iter()
-                .chain(tunnel.filter(|_| hosts.len() > 1))
-                .min(),
+            // Traffic between its ports on different nodes also uses VXLAN.
+            Some(physical) => {
+                let physical_mtu = links.physical_mtus.get(&physical.name).copied();
+                let tunnel_mtu = tunnel.filter(|_| hosts.len() > 1);
+                physical_mtu.into_iter().chain(tunnel_mtu).min()
+            }
             None => tunnel,
         }
     });
     limits.filter_map(|mtu| u16::try_from(mtu.max(*MTU.start())).ok()).fold(network.mtu, u16::min)
 }
 
-/// Whether packets of a network may be large enough for a subnet.
-pub(crate) fn carries(mtu: u16, cidr: IpNet) -> bool {
-    cidr.addr().is_ipv4() || mtu >= MTU_OF_IPV6
+/// Whether an MTU is large enough for a subnet's address family.
+pub(crate) fn mtu_supports(mtu: u16, cidr: IpNet) -> bool {
+    cidr.addr().is_ipv4() || mtu >= IPV6_MTU_MIN
 }
 
 fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
@@ -102,7 +103,7 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
         description: String::new(),
         is_enabled: true,
         vni: 0,
-        mtu: if physical.is_some() { MTU_OF_PHYSICAL } else { MTU_OF_OVERLAY },
+        mtu: if physical.is_some() { DEFAULT_PHYSICAL_MTU } else { DEFAULT_OVERLAY_MTU },
         is_shared: false,
         is_external: false,
         physical,
@@ -113,12 +114,12 @@ fn new_network(physical: Option<PhysicalRecord>) -> NetworkRecord {
         has_hosts: false,
         allowed_projects: None,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
-/// What a new network is a part of, if it is there without the cloud.
-fn physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalRecord>, Invalid> {
+/// Validates a new network's physical network and VLAN. Returns `None` for an overlay network.
+fn parse_physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalRecord>, Invalid> {
     let name = spec.physical_network.as_deref().unwrap_or_default();
     let vlan = match spec.vlan_id {
         None | Some(0) => None,
@@ -134,26 +135,26 @@ fn physical(spec: &NetworkSpec, is_operator: bool) -> Result<Option<PhysicalReco
         let accepted = "nothing, for an overlay network; only operators may create other kinds";
         return Err(Invalid::new("physical_network", quoted(name), accepted));
     }
-    let is_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    if name.len() > TEXT_BYTES_MAX || !name.bytes().all(is_word) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    if name.len() > TEXT_BYTES_MAX || !name.bytes().all(is_allowed) {
         let accepted = "a name from the nodes' configuration: letters, digits, '.', '_' and '-'";
         return Err(Invalid::new("physical_network", quoted(name), accepted));
     }
     Ok(Some(PhysicalRecord { name: name.to_owned(), vlan }))
 }
 
-/// What members of projects may not change.
-fn for_operators(
+/// Validates a flag that only operators may change.
+fn operator_only_flag(
     field: &str,
-    wanted: Option<bool>,
-    before: bool,
+    requested: Option<bool>,
+    current: bool,
     is_operator: bool,
 ) -> Result<bool, Invalid> {
-    match wanted {
-        Some(wanted) if wanted != before && !is_operator => {
-            Err(Invalid::new(field, wanted, format!("{before}; only operators may set {wanted}")))
+    match requested {
+        Some(requested) if requested != current && !is_operator => {
+            Err(Invalid::new(field, requested, format!("{current}; only operators may set {requested}")))
         }
-        _ => Ok(wanted.unwrap_or(before)),
+        _ => Ok(requested.unwrap_or(current)),
     }
 }
 
@@ -161,26 +162,26 @@ fn for_operators(
 mod tests {
     use super::*;
 
-    fn refusal(spec: &NetworkSpec, before: Option<NetworkRecord>, is_operator: bool) -> String {
-        network(spec, before, is_operator).unwrap_err().to_string()
+    fn error_message(spec: &NetworkSpec, current: Option<NetworkRecord>, is_operator: bool) -> String {
+        network(spec, current, is_operator).unwrap_err().to_string()
     }
 
     #[test]
-    fn mtu_is_what_fits_unless_it_is_said() {
+    fn mtu_defaults_by_network_type_and_can_be_set() {
         let overlay = network(&NetworkSpec::default(), None, false).unwrap();
         assert_eq!((overlay.mtu, overlay.guards_ports, overlay.is_enabled), (1_450, true, true));
         let office = NetworkSpec { physical_network: Some("office".to_owned()), ..NetworkSpec::default() };
         assert_eq!(network(&office, None, true).unwrap().mtu, 1_500);
         let spec = NetworkSpec { mtu: Some(9_000), ..NetworkSpec::default() };
         assert_eq!(network(&spec, Some(overlay), false).unwrap().mtu, 9_000);
-        let silent = NetworkSpec { flow_records: Some(false), ..NetworkSpec::default() };
-        assert!(network(&silent, None, false).unwrap().is_unrecorded);
+        let without_flow_logs = NetworkSpec { flow_records: Some(false), ..NetworkSpec::default() };
+        assert!(network(&without_flow_logs, None, false).unwrap().is_unrecorded);
         let spec = NetworkSpec { mtu: Some(67), ..NetworkSpec::default() };
-        assert_eq!(refusal(&spec, None, false), "mtu: 67 is not accepted; accepted: 68 to 9000");
+        assert_eq!(error_message(&spec, None, false), "mtu: 67 is not accepted; accepted: 68 to 9000");
     }
 
     #[test]
-    fn only_operators_reach_outside_the_cloud() {
+    fn shared_external_and_physical_require_operator() {
         for (spec, field) in [
             (NetworkSpec { shared: Some(true), ..NetworkSpec::default() }, "shared"),
             (NetworkSpec { external: Some(true), ..NetworkSpec::default() }, "external"),
@@ -189,25 +190,30 @@ mod tests {
                 "physical_network",
             ),
         ] {
-            assert!(refusal(&spec, None, false).starts_with(&format!("{field}: ")), "{field}");
-            let made = network(&spec, None, true).unwrap();
-            // Whoever tells again what is so changes nothing.
-            assert_eq!(network(&spec, Some(made.clone()), false).unwrap(), made);
+            assert!(error_message(&spec, None, false).starts_with(&format!("{field}: ")), "{field}");
+            let created = network(&spec, None, true).unwrap();
+            // Project members may repeat the current value.
+            assert_eq!(network(&spec, Some(created.clone()), false).unwrap(), created);
         }
     }
 
     #[test]
-    fn place_of_a_physical_network_stays() {
+    fn vlan_is_validated_and_immutable() {
         let office = NetworkSpec {
             physical_network: Some("office".to_owned()),
             vlan_id: Some(7),
             ..NetworkSpec::default()
         };
-        let made = network(&office, None, true).unwrap();
+        let created = network(&office, None, true).unwrap();
         let moved = NetworkSpec { vlan_id: Some(8), ..NetworkSpec::default() };
-        assert!(refusal(&moved, Some(made), true).contains("accepted: 7, with which it was created"));
-        assert!(refusal(&moved, None, true).starts_with("vlan_id: 8"), "it is the VLAN of nothing");
+        assert!(
+            error_message(&moved, Some(created), true).contains("accepted: 7, with which it was created")
+        );
+        assert!(
+            error_message(&moved, None, true).starts_with("vlan_id: 8"),
+            "a VLAN requires a physical network"
+        );
         let spec = NetworkSpec { vlan_id: Some(4_095), ..office };
-        assert!(refusal(&spec, None, true).starts_with("vlan_id: 4095"));
+        assert!(error_message(&spec, None, true).starts_with("vlan_id: 4095"));
     }
 }

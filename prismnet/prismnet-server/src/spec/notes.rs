@@ -1,32 +1,32 @@
-//! Notes, as people ask for them.
+//! Validates tags and other client annotations.
 
 use prismnet_proto::v1::{self, Note};
 
-use super::{Invalid, at_most, text};
-use crate::metadata::records::Notes;
+use super::{Invalid, ensure_max_len, validate_text};
+use crate::metadata::records::Annotations;
 
 const TAGS_MAX: usize = 250;
-const OTHERS_MAX: usize = 16;
+const EXTRA_FIELDS_MAX: usize = 16;
 
-/// The notes of something, which had those of `before`.
-pub(super) fn notes(wanted: Option<&v1::Notes>, before: Notes) -> Result<Notes, Invalid> {
-    let Some(wanted) = wanted else { return Ok(before) };
-    let mut notes = before;
-    if let Some(v1::Tags { tags }) = &wanted.tags {
-        let tag = |tag: &String| text("tags", Some(tag), String::new());
-        notes.tags = at_most("tags", tags, TAGS_MAX)?.iter().map(tag).collect::<Result<_, _>>()?;
+/// Applies the requested annotations to the current ones. An empty value removes a field.
+pub(super) fn notes(requested: Option<&v1::Notes>, current: Annotations) -> Result<Annotations, Invalid> {
+    let Some(requested) = requested else { return Ok(current) };
+    let mut notes = current;
+    if let Some(v1::Tags { tags }) = &requested.tags {
+        let tag = |tag: &String| validate_text("tags", Some(tag), String::new());
+        notes.tags = ensure_max_len("tags", tags, TAGS_MAX)?.iter().map(tag).collect::<Result<_, _>>()?;
     }
-    for Note { name, value } in &wanted.others {
-        let (name, value) =
-            (text("notes", Some(name), String::new())?, text(name, Some(value), String::new())?);
+    for Note { name, value } in &requested.others {
+        let name = validate_text("notes", Some(name), String::new())?;
+        let value = validate_text(&name, Some(value), String::new())?;
         match value.is_empty() {
             true => drop(notes.others.remove(&name)),
             false => drop(notes.others.insert(name, value)),
         }
     }
     match notes.others.len() {
-        ..=OTHERS_MAX => Ok(notes),
-        found => Err(Invalid::new("notes", found, format!("at most {OTHERS_MAX}"))),
+        ..=EXTRA_FIELDS_MAX => Ok(notes),
+        count => Err(Invalid::new("notes", count, format!("at most {EXTRA_FIELDS_MAX}"))),
     }
 }
 
@@ -40,14 +40,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_told_stays_and_what_is_empty_goes() {
+    fn omitted_fields_are_kept_and_empty_values_removed() {
         let tags = v1::Tags { tags: vec!["b".to_owned(), "a".to_owned(), "b".to_owned()] };
         let first = v1::Notes { tags: Some(tags), ..note("qos_policy_id", "x") };
-        let first = notes(Some(&first), Notes::default()).unwrap();
+        let first = notes(Some(&first), Annotations::default()).unwrap();
         assert_eq!(first.tags.iter().collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(notes(None, first.clone()).unwrap(), first);
         let second = notes(Some(&note("qos_policy_id", "")), first.clone()).unwrap();
-        assert_eq!(second, Notes { others: Default::default(), ..first });
-        assert!(notes(Some(&note("a", "\n")), Notes::default()).is_err());
+        assert_eq!(second, Annotations { others: Default::default(), ..first });
+        assert!(notes(Some(&note("a", "\n")), Annotations::default()).is_err());
     }
 }

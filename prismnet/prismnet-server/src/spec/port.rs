@@ -1,4 +1,4 @@
-//! Ports, as people ask for them.
+//! Validates port requests.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,27 +9,30 @@ use prismnet_fabric::Mac;
 use prismnet_proto::v1::{AllowedAddresses, FixedIpSpecs, PortSpec};
 use uuid::Uuid;
 
-use super::{Invalid, address, at_most, dns, name, notes::notes, optional, prefix, quoted, text};
+use super::{
+    Invalid, ensure_max_len, notes::notes, parse_address, parse_optional, parse_prefix, quoted,
+    validate_dns_name, validate_name, validate_text,
+};
 use crate::metadata::{
     owners,
-    records::{Notes, PairRecord, PortRecord, Stamp},
+    records::{Annotations, PairRecord, PortRecord, Stamp},
 };
 
 pub(crate) const ADDRESSES_MAX: usize = 16;
-/// Most security groups that a port is in.
+/// The maximum number of security groups per port.
 pub(crate) const GROUPS_MAX: usize = 50;
 const PAIRS_MAX: usize = 100;
 
-/// An address that is wanted for a port.
+/// A requested fixed address for a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct AddressRequest<'a> {
-    /// By name or id; `None`: the one that has the address, or any.
+    /// The subnet's name or ID. `None` selects the subnet that contains `address`, or any subnet.
     pub(crate) subnet: Option<&'a str>,
-    /// `None`: one that is free.
+    /// `None` allocates a free address.
     pub(crate) address: Option<IpAddr>,
 }
 
-/// A port of which nobody has said anything yet.
+/// Returns a port with default settings.
 pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord {
     PortRecord {
         network,
@@ -49,109 +52,113 @@ pub(crate) fn new_port(network: Uuid, mac: Mac, is_guarded: bool) -> PortRecord 
         bandwidth_mbps: None,
         dns_name: String::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     }
 }
 
-/// A port. Its own addresses and its security groups have to be looked up.
-pub(crate) fn port(spec: &PortSpec, before: PortRecord) -> Result<PortRecord, Invalid> {
-    let is_guarded = spec.port_security_enabled.unwrap_or(before.is_guarded);
-    let owner = text("device_owner", spec.device_owner.as_deref(), before.device_owner.clone())?;
-    if owner != before.device_owner && owners::ALL.contains(&owner.as_str()) {
+/// Applies `spec` to a port. The caller resolves its fixed addresses and security groups.
+pub(crate) fn port(spec: &PortSpec, current: PortRecord) -> Result<PortRecord, Invalid> {
+    let is_guarded = spec.port_security_enabled.unwrap_or(current.is_guarded);
+    let owner = validate_text("device_owner", spec.device_owner.as_deref(), current.device_owner.clone())?;
+    if owner != current.device_owner && owners::ALL.contains(&owner.as_str()) {
         let accepted = "anything else: routers and floating IPs make such ports for themselves";
         return Err(Invalid::new("device_owner", quoted(&owner), accepted));
     }
     Ok(PortRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
-        mac: mac(spec.mac_address.as_deref(), before.mac, before.binding.is_some())?,
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
+        mac: validate_mac(spec.mac_address.as_deref(), current.mac, current.binding.is_some())?,
         is_guarded,
         pairs: match &spec.allowed_addresses {
-            Some(wanted) => pairs(wanted, is_guarded)?,
-            None if is_guarded => before.pairs,
+            Some(requested) => parse_allowed_pairs(requested, is_guarded)?,
+            None if is_guarded => current.pairs,
             None => Vec::new(),
         },
-        device_id: text("device_id", spec.device_id.as_deref(), before.device_id)?,
+        device_id: validate_text("device_id", spec.device_id.as_deref(), current.device_id)?,
         device_owner: owner,
-        bandwidth_mbps: spec.bandwidth_mbps.or(before.bandwidth_mbps).filter(|limit| *limit > 0),
+        bandwidth_mbps: spec.bandwidth_mbps.or(current.bandwidth_mbps).filter(|limit| *limit > 0),
         dns_name: match &spec.dns_name {
-            Some(wanted) => dns("dns_name", wanted, false)?,
-            None => before.dns_name,
+            Some(requested) => validate_dns_name("dns_name", requested, false)?,
+            None => current.dns_name,
         },
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
-fn mac(wanted: Option<&str>, before: Mac, is_plugged: bool) -> Result<Mac, Invalid> {
-    let Some(text) = wanted else { return Ok(before) };
-    let wanted =
-        text.parse::<Mac>().map_err(|none| Invalid::new("mac_address", quoted(text), none.to_string()))?;
-    if wanted != before && is_plugged {
+fn validate_mac(requested: Option<&str>, current: Mac, is_attached: bool) -> Result<Mac, Invalid> {
+    let Some(text) = requested else { return Ok(current) };
+    let requested =
+        text.parse::<Mac>().map_err(|error| Invalid::new("mac_address", quoted(text), error.to_string()))?;
+    if requested != current && is_attached {
         return Err(Invalid::new(
             "mac_address",
-            wanted,
-            format!("{before}, for as long as the port is plugged in"),
+            requested,
+            format!("{current}, for as long as the port is plugged in"),
         ));
     }
-    if wanted.is_group() || wanted == Mac([0; 6]) || wanted == Mac::NETWORK {
+    if requested.is_group() || requested == Mac([0; 6]) || requested == Mac::NETWORK {
         let accepted = "the MAC address of one interface, other than the network's own";
-        return Err(Invalid::new("mac_address", wanted, accepted));
+        return Err(Invalid::new("mac_address", requested, accepted));
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-fn pairs(wanted: &AllowedAddresses, is_guarded: bool) -> Result<Vec<PairRecord>, Invalid> {
-    if !is_guarded && !wanted.addresses.is_empty() {
-        return Err(without_guard("allowed_addresses", wanted.addresses.len()));
+fn parse_allowed_pairs(requested: &AllowedAddresses, is_guarded: bool) -> Result<Vec<PairRecord>, Invalid> {
+    if !is_guarded && !requested.addresses.is_empty() {
+        return Err(port_security_required("allowed_addresses", requested.addresses.len()));
     }
     let mut pairs = Vec::new();
-    for (index, pair) in at_most("allowed_addresses", &wanted.addresses, PAIRS_MAX)?.iter().enumerate() {
-        let within = |invalid: Invalid| invalid.within("allowed_addresses", index);
-        let other = |field: &str, text: &str| {
-            let found = text.parse::<Mac>();
-            found.map_err(|none| Invalid::new(field, quoted(text), none.to_string()))
+    for (index, pair) in
+        ensure_max_len("allowed_addresses", &requested.addresses, PAIRS_MAX)?.iter().enumerate()
+    {
+        let at_index = |invalid: Invalid| invalid.at_index("allowed_addresses", index);
+        let parse_mac = |field: &str, text: &str| {
+            let parsed = text.parse::<Mac>();
+            parsed.map_err(|error| Invalid::new(field, quoted(text), error.to_string()))
         };
         let pair = PairRecord {
-            prefix: prefix("address", &pair.address).map_err(within)?,
-            mac: optional("mac_address", &pair.mac_address, other).map_err(within)?,
+            prefix: parse_prefix("address", &pair.address).map_err(at_index)?,
+            mac: parse_optional("mac_address", &pair.mac_address, parse_mac).map_err(at_index)?,
         };
         if pairs.contains(&pair) {
-            return Err(within(Invalid::new("address", pair.prefix, "each address once")));
+            return Err(at_index(Invalid::new("address", pair.prefix, "each address once")));
         }
         pairs.push(pair);
     }
     Ok(pairs)
 }
 
-/// The security groups that are named; `None`: the port stays in those in which it is, or comes into the usual one.
+/// Returns the requested security groups. `None` means that an existing port keeps its groups and a new port
+/// joins the default group.
 pub(crate) fn groups(spec: &PortSpec, is_guarded: bool) -> Result<Option<&[String]>, Invalid> {
-    let Some(wanted) = &spec.security_groups else { return Ok(None) };
-    match wanted.texts.len() {
-        count @ 1.. if !is_guarded => Err(without_guard("security_groups", count)),
-        _ => at_most("security_groups", &wanted.texts, GROUPS_MAX).map(Some),
+    let Some(requested) = &spec.security_groups else { return Ok(None) };
+    match requested.texts.len() {
+        count @ 1.. if !is_guarded => Err(port_security_required("security_groups", count)),
+        _ => ensure_max_len("security_groups", &requested.texts, GROUPS_MAX).map(Some),
     }
 }
 
-fn without_guard(field: &str, count: usize) -> Invalid {
+fn port_security_required(field: &str, count: usize) -> Invalid {
     let accepted = "none, as the port has no port security; port_security_enabled switches it on";
     Invalid::new(field, format!("a list of {count}"), accepted)
 }
 
-/// The addresses that are wanted.
-pub(crate) fn wishes(spec: &FixedIpSpecs) -> Result<Vec<AddressRequest<'_>>, Invalid> {
-    let mut wishes: Vec<AddressRequest<'_>> = Vec::new();
-    for (index, wanted) in at_most("fixed_ips", &spec.fixed_ips, ADDRESSES_MAX)?.iter().enumerate() {
-        let within = |invalid: Invalid| invalid.within("fixed_ips", index);
-        let address = optional("address", &wanted.address, address).map_err(within)?;
-        if address.is_some() && wishes.iter().any(|other| other.address == address) {
-            return Err(within(Invalid::new("address", quoted(&wanted.address), "each address once")));
+/// Parses the requested fixed addresses.
+pub(crate) fn address_requests(spec: &FixedIpSpecs) -> Result<Vec<AddressRequest<'_>>, Invalid> {
+    let mut requests: Vec<AddressRequest<'_>> = Vec::new();
+    for (index, requested) in ensure_max_len("fixed_ips", &spec.fixed_ips, ADDRESSES_MAX)?.iter().enumerate()
+    {
+        let at_index = |invalid: Invalid| invalid.at_index("fixed_ips", index);
+        let address = parse_optional("address", &requested.address, parse_address).map_err(at_index)?;
+        if address.is_some() && requests.iter().any(|other| other.address == address) {
+            return Err(at_index(Invalid::new("address", quoted(&requested.address), "each address once")));
         }
-        let subnet = Some(wanted.subnet.as_str()).filter(|named| !named.is_empty());
-        wishes.push(AddressRequest { subnet, address });
+        let subnet = Some(requested.subnet.as_str()).filter(|subnet| !subnet.is_empty());
+        requests.push(AddressRequest { subnet, address });
     }
-    Ok(wishes)
+    Ok(requests)
 }
 
 #[cfg(test)]
@@ -161,12 +168,12 @@ mod tests {
     use super::*;
     use crate::metadata::records::{BindingRecord, PlugRecord};
 
-    fn before() -> PortRecord {
+    fn default_port() -> PortRecord {
         new_port(Uuid::nil(), "0a:50:4e:00:00:07".parse().unwrap(), true)
     }
 
-    fn refusal(spec: &PortSpec, before: PortRecord) -> String {
-        port(spec, before).unwrap_err().to_string()
+    fn error_message(spec: &PortSpec, current: PortRecord) -> String {
+        port(spec, current).unwrap_err().to_string()
     }
 
     fn pair(address: &str, mac: &str) -> AllowedAddresses {
@@ -175,57 +182,67 @@ mod tests {
     }
 
     #[test]
-    fn mac_address_is_that_of_one_interface() {
+    fn mac_must_be_unicast_and_is_fixed_while_attached() {
         let with = |mac: &str| PortSpec { mac_address: Some(mac.to_owned()), ..PortSpec::default() };
-        assert_eq!(port(&with("52-54-00-12-34-56"), before()).unwrap().mac.to_string(), "52:54:00:12:34:56");
-        for wrong in
+        assert_eq!(
+            port(&with("52-54-00-12-34-56"), default_port()).unwrap().mac.to_string(),
+            "52:54:00:12:34:56"
+        );
+        for invalid in
             ["", "10.0.0.1", "ff:ff:ff:ff:ff:ff", "01:00:5e:00:00:01", "0a:50:4e:00:00:01", "000000000000"]
         {
-            assert!(refusal(&with(wrong), before()).starts_with("mac_address: "), "{wrong}");
+            assert!(error_message(&with(invalid), default_port()).starts_with("mac_address: "), "{invalid}");
         }
         let plug = PlugRecord::Tap { device: None, user: 0 };
         let binding = BindingRecord { machine: "host-1".to_owned(), plug };
-        let plugged = PortRecord { binding: Some(binding), ..before() };
-        assert_eq!(port(&with("0a504e000007"), plugged.clone()).unwrap(), plugged);
+        let attached = PortRecord { binding: Some(binding), ..default_port() };
+        assert_eq!(port(&with("0a504e000007"), attached.clone()).unwrap(), attached);
         assert!(
-            refusal(&with("52:54:00:12:34:56"), plugged).ends_with("for as long as the port is plugged in")
+            error_message(&with("52:54:00:12:34:56"), attached)
+                .ends_with("for as long as the port is plugged in")
         );
     }
 
     #[test]
-    fn port_without_port_security_has_nothing_of_it() {
+    fn pairs_and_groups_require_port_security() {
         let spec = PortSpec { allowed_addresses: Some(pair("10.0.0.9", "")), ..PortSpec::default() };
-        let paired = port(&spec, before()).unwrap();
+        let paired = port(&spec, default_port()).unwrap();
         assert_eq!(paired.pairs, [PairRecord { prefix: "10.0.0.9/32".parse().unwrap(), mac: None }]);
         let off = PortSpec { port_security_enabled: Some(false), ..PortSpec::default() };
         assert!(port(&off, paired).unwrap().pairs.is_empty());
         let both = PortSpec { port_security_enabled: Some(false), ..spec };
-        assert!(refusal(&both, before()).starts_with("allowed_addresses: a list of 1"));
-        let named = Texts { texts: vec!["web".to_owned()] };
-        let named = PortSpec { security_groups: Some(named), ..PortSpec::default() };
-        assert!(groups(&named, false).is_err());
-        assert_eq!(groups(&named, true).unwrap(), Some(&["web".to_owned()][..]));
+        assert!(error_message(&both, default_port()).starts_with("allowed_addresses: a list of 1"));
+        let with_groups = Texts { texts: vec!["web".to_owned()] };
+        let with_groups = PortSpec { security_groups: Some(with_groups), ..PortSpec::default() };
+        assert!(groups(&with_groups, false).is_err());
+        assert_eq!(groups(&with_groups, true).unwrap(), Some(&["web".to_owned()][..]));
         assert_eq!(groups(&off, false).unwrap(), None);
     }
 
     #[test]
-    fn nobody_makes_a_port_of_a_router_by_hand() {
-        let owned = |owner: &str| PortSpec { device_owner: Some(owner.to_owned()), ..PortSpec::default() };
-        assert!(refusal(&owned(owners::INTERFACE), before()).starts_with("device_owner: "));
-        assert_eq!(port(&owned("compute:nova"), before()).unwrap().device_owner, "compute:nova");
+    fn system_device_owner_is_rejected() {
+        let with_owner =
+            |owner: &str| PortSpec { device_owner: Some(owner.to_owned()), ..PortSpec::default() };
+        assert!(error_message(&with_owner(owners::INTERFACE), default_port()).starts_with("device_owner: "));
+        assert_eq!(port(&with_owner("compute:nova"), default_port()).unwrap().device_owner, "compute:nova");
     }
 
     #[test]
-    fn wrong_values_are_told_with_their_place() {
+    fn errors_name_the_field_and_index() {
         let with = |pair| PortSpec { allowed_addresses: Some(pair), ..PortSpec::default() };
         assert!(
-            refusal(&with(pair("web", "")), before()).starts_with("allowed_addresses[0].address: \"web\"")
+            error_message(&with(pair("web", "")), default_port())
+                .starts_with("allowed_addresses[0].address: \"web\"")
         );
-        assert!(refusal(&with(pair("::1", "x")), before()).starts_with("allowed_addresses[0].mac_address: "));
+        assert!(
+            error_message(&with(pair("::1", "x")), default_port())
+                .starts_with("allowed_addresses[0].mac_address: ")
+        );
         let dns = PortSpec { dns_name: Some("web.shop".to_owned()), ..PortSpec::default() };
-        assert!(refusal(&dns, before()).starts_with("dns_name: "));
-        let wish = |address: &str| FixedIpSpec { address: address.to_owned(), ..FixedIpSpec::default() };
-        let twice = FixedIpSpecs { fixed_ips: vec![wish("10.0.0.5"), wish(""), wish("10.0.0.5")] };
-        assert!(wishes(&twice).unwrap_err().to_string().starts_with("fixed_ips[2].address: "));
+        assert!(error_message(&dns, default_port()).starts_with("dns_name: "));
+        let fixed_ip = |address: &str| FixedIpSpec { address: address.to_owned(), ..FixedIpSpec::default() };
+        let duplicates =
+            FixedIpSpecs { fixed_ips: vec![fixed_ip("10.0.0.5"), fixed_ip(""), fixed_ip("10.0.0.5")] };
+        assert!(address_requests(&duplicates).unwrap_err().to_string().starts_with("fixed_ips[2].address: "));
     }
 }

@@ -1,17 +1,20 @@
-//! Routers and floating IPs, as people ask for them.
+//! Validates router and floating IP requests.
 
 use std::collections::BTreeMap;
 
 use prismnet_proto::v1::{FloatingIpSpec, RouterSpec};
 
-use super::{Invalid, fixed, given_address, name, notes::notes, routes, text};
-use crate::metadata::records::{FloatingIpRecord, Notes, RouterRecord, Stamp};
+use super::{
+    Invalid, ensure_unchanged, notes::notes, parse_optional_address, parse_routes, validate_name,
+    validate_text,
+};
+use crate::metadata::records::{Annotations, FloatingIpRecord, RouterRecord, Stamp};
 
 const ROUTES_MAX: usize = 100;
 
-/// A router. Where it leads outside, and what it connects, has to be looked up.
-pub(crate) fn router(spec: &RouterSpec, before: Option<RouterRecord>) -> Result<RouterRecord, Invalid> {
-    let before = before.unwrap_or_else(|| RouterRecord {
+/// Applies `spec` to an existing or new router. The caller resolves its external gateway and interfaces.
+pub(crate) fn router(spec: &RouterSpec, current: Option<RouterRecord>) -> Result<RouterRecord, Invalid> {
+    let current = current.unwrap_or_else(|| RouterRecord {
         name: String::new(),
         description: String::new(),
         is_enabled: true,
@@ -19,37 +22,41 @@ pub(crate) fn router(spec: &RouterSpec, before: Option<RouterRecord>) -> Result<
         interfaces: BTreeMap::new(),
         routes: Vec::new(),
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     });
     Ok(RouterRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
-        is_enabled: spec.admin_state_up.unwrap_or(before.is_enabled),
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        is_enabled: spec.admin_state_up.unwrap_or(current.is_enabled),
         routes: match &spec.routes {
-            Some(wanted) => routes("routes", wanted, ROUTES_MAX)?,
-            None => before.routes,
+            Some(requested) => parse_routes("routes", requested, ROUTES_MAX)?,
+            None => current.routes,
         },
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
-/// A floating IP. Its address, and whose it is, has to be looked up.
+/// Applies `spec` to a floating IP. The caller resolves its address and target.
 pub(crate) fn floating_ip(
     spec: &FloatingIpSpec,
-    before: FloatingIpRecord,
+    current: FloatingIpRecord,
 ) -> Result<FloatingIpRecord, Invalid> {
     Ok(FloatingIpRecord {
-        dns_name: spec.dns_name.clone().unwrap_or(before.dns_name),
-        description: text("description", spec.description.as_deref(), before.description)?,
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        dns_name: spec.dns_name.clone().unwrap_or(current.dns_name),
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
-/// Refuses another address for a floating IP that has one.
-pub(crate) fn ensure_same_address(spec: &FloatingIpSpec, now: &FloatingIpRecord) -> Result<(), Invalid> {
-    fixed("address", given_address("address", &spec.address)?, now.address)?;
-    let network = now.network.to_string();
-    fixed("external_network", Some(&spec.external_network).filter(|named| !named.is_empty()), &network)
+/// Rejects a change to a floating IP's address or external network.
+pub(crate) fn ensure_same_address(spec: &FloatingIpSpec, current: &FloatingIpRecord) -> Result<(), Invalid> {
+    ensure_unchanged("address", parse_optional_address("address", &spec.address)?, current.address)?;
+    let network = current.network.to_string();
+    ensure_unchanged(
+        "external_network",
+        Some(&spec.external_network).filter(|requested| !requested.is_empty()),
+        &network,
+    )
 }

@@ -1,36 +1,36 @@
-//! Rules of security groups, as people ask for them.
+//! Validates security group rule requests.
 
 use ipnet::IpNet;
 use prismnet_proto::v1::{Direction, EtherType, RuleSpec};
 
-use super::{Invalid, in_range, notes::notes, prefix, text};
-use crate::metadata::records::{Notes, RemoteRecord, RuleRecord, Stamp};
+use super::{Invalid, in_range, notes::notes, parse_prefix, validate_text};
+use crate::metadata::records::{Annotations, RemoteRecord, RuleRecord, Stamp};
 
 const ICMP: u8 = 1;
 const ICMPV6: u8 = 58;
 /// TCP, UDP, DCCP, SCTP and UDP-Lite.
-const WITH_PORTS: [u8; 5] = [6, 17, 33, 132, 136];
-/// What is accepted as ports of anything else.
-const WITHOUT_PORTS: &str =
+const PROTOCOLS_WITH_PORTS: [u8; 5] = [6, 17, 33, 132, 136];
+/// The "accepted" text for a port range on any other protocol.
+const PORT_RANGE_HINT: &str =
     "nothing, unless protocol is TCP (6), UDP (17), SCTP (132), DCCP (33), UDP-Lite (136) or ICMP (1 or 58)";
 
-/// Who is at the other end, as the rule names it.
+/// A rule's remote peer as given in the request, before group names are resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Named<'a> {
-    Anybody,
+pub(crate) enum RemoteRef<'a> {
+    Any,
     Prefix(IpNet),
     Group(&'a str),
     AddressGroup(&'a str),
 }
 
-/// Whom a rule is about.
-pub(crate) fn remote(spec: &RuleSpec) -> Result<Named<'_>, Invalid> {
+/// Parses a rule's remote peer. At most one of the remote fields may be set.
+pub(crate) fn parse_remote(spec: &RuleSpec) -> Result<RemoteRef<'_>, Invalid> {
     let RuleSpec { remote_ip_prefix, remote_group, remote_address_group, .. } = spec;
     match (remote_ip_prefix.as_str(), remote_group.as_str(), remote_address_group.as_str()) {
-        ("", "", "") => Ok(Named::Anybody),
-        (found, "", "") => prefix("remote_ip_prefix", found).map(Named::Prefix),
-        ("", group, "") => Ok(Named::Group(group)),
-        ("", "", group) => Ok(Named::AddressGroup(group)),
+        ("", "", "") => Ok(RemoteRef::Any),
+        (value, "", "") => parse_prefix("remote_ip_prefix", value).map(RemoteRef::Prefix),
+        ("", group, "") => Ok(RemoteRef::Group(group)),
+        ("", "", group) => Ok(RemoteRef::AddressGroup(group)),
         _ => {
             let accepted = "one of remote_ip_prefix, remote_group and remote_address_group";
             Err(Invalid::new("remote_ip_prefix", "another one beside it", accepted))
@@ -38,7 +38,7 @@ pub(crate) fn remote(spec: &RuleSpec) -> Result<Named<'_>, Invalid> {
     }
 }
 
-/// A rule about `remote`, which was looked up.
+/// Validates a rule whose `remote` has already been resolved.
 pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, Invalid> {
     let is_egress = match Direction::try_from(spec.direction) {
         Ok(Direction::Unspecified | Direction::Ingress) => false,
@@ -46,8 +46,8 @@ pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, 
         Err(_unknown) => return Err(Invalid::new("direction", spec.direction, "INGRESS or EGRESS")),
     };
     let is_ipv6 = is_ipv6(spec.ethertype, remote)?;
-    let protocol = protocol(spec.protocol, is_ipv6)?;
-    let (first_port, last_port) = ports(spec, protocol)?;
+    let protocol = parse_protocol(spec.protocol, is_ipv6)?;
+    let (first_port, last_port) = parse_ports(spec, protocol)?;
     Ok(RuleRecord {
         is_egress,
         is_ipv6,
@@ -55,36 +55,36 @@ pub(crate) fn rule(spec: &RuleSpec, remote: RemoteRecord) -> Result<RuleRecord, 
         first_port,
         last_port,
         remote,
-        description: text("description", Some(&spec.description), String::new())?,
+        description: validate_text("description", Some(&spec.description), String::new())?,
         stamp: Stamp::default(),
-        notes: notes(spec.notes.as_ref(), Notes::default())?,
+        notes: notes(spec.notes.as_ref(), Annotations::default())?,
     })
 }
 
-fn is_ipv6(wanted: i32, remote: RemoteRecord) -> Result<bool, Invalid> {
-    let of_remote = match remote {
+fn is_ipv6(requested: i32, remote: RemoteRecord) -> Result<bool, Invalid> {
+    let remote_is_ipv6 = match remote {
         RemoteRecord::Prefix(prefix) => Some(!prefix.addr().is_ipv4()),
         _ => None,
     };
-    let (wanted, word) = match EtherType::try_from(wanted) {
-        Ok(EtherType::Unspecified) => return Ok(of_remote.unwrap_or(false)),
+    let (requested, ethertype_name) = match EtherType::try_from(requested) {
+        Ok(EtherType::Unspecified) => return Ok(remote_is_ipv6.unwrap_or(false)),
         Ok(EtherType::Ipv4) => (false, "IPV4"),
         Ok(EtherType::Ipv6) => (true, "IPV6"),
-        Err(_unknown) => return Err(Invalid::new("ethertype", wanted, "IPV4 or IPV6")),
+        Err(_unknown) => return Err(Invalid::new("ethertype", requested, "IPV4 or IPV6")),
     };
-    match of_remote {
-        Some(other) if other != wanted => {
-            Err(Invalid::new("ethertype", word, "that of the addresses in remote_ip_prefix"))
+    match remote_is_ipv6 {
+        Some(prefix_is_ipv6) if prefix_is_ipv6 != requested => {
+            Err(Invalid::new("ethertype", ethertype_name, "that of the addresses in remote_ip_prefix"))
         }
-        _ => Ok(wanted),
+        _ => Ok(requested),
     }
 }
 
-/// People call ICMPv6 by ICMP's number as well, which means nothing in IPv6.
-fn protocol(wanted: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, Invalid> {
-    let Some(wanted) = wanted else { return Ok(None) };
+/// Parses a protocol number. In IPv6 rules, ICMP's number is accepted as an alias for ICMPv6.
+fn parse_protocol(requested: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, Invalid> {
+    let Some(requested) = requested else { return Ok(None) };
     let accepted = "an IANA protocol number from 0 to 255, such as 6 for TCP";
-    let protocol = u8::try_from(wanted).map_err(|_large| Invalid::new("protocol", wanted, accepted))?;
+    let protocol = u8::try_from(requested).map_err(|_large| Invalid::new("protocol", requested, accepted))?;
     match (protocol, is_ipv6) {
         (ICMP, true) => Ok(Some(ICMPV6)),
         (ICMPV6, false) => Err(Invalid::new("protocol", protocol, "58 (ICMPv6) for IPv6 alone")),
@@ -92,29 +92,36 @@ fn protocol(wanted: Option<u32>, is_ipv6: bool) -> Result<Option<u8>, Invalid> {
     }
 }
 
-/// The ports that are meant, or the type and the code of ICMP.
-fn ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Option<u16>), Invalid> {
-    let (min, max) = ("port_range_min", "port_range_max");
-    let (first, last) = (spec.port_range_min, spec.port_range_max);
-    let Some(found) = first.or(last) else { return Ok((None, None)) };
+/// Parses the port range, or the ICMP type and code.
+fn parse_ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Option<u16>), Invalid> {
+    let min_field = "port_range_min";
+    let max_field = "port_range_max";
+    let first = spec.port_range_min;
+    let last = spec.port_range_max;
+    let Some(value) = first.or(last) else { return Ok((None, None)) };
     let is_icmp = matches!(protocol, Some(ICMP | ICMPV6));
-    if !is_icmp && protocol.is_none_or(|protocol| !WITH_PORTS.contains(&protocol)) {
-        return Err(Invalid::new(if first.is_some() { min } else { max }, found, WITHOUT_PORTS));
+    if !is_icmp && protocol.is_none_or(|protocol| !PROTOCOLS_WITH_PORTS.contains(&protocol)) {
+        return Err(Invalid::new(
+            if first.is_some() { min_field } else { max_field },
+            value,
+            PORT_RANGE_HINT,
+        ));
     }
-    let first = first.ok_or_else(|| Invalid::new(max, found, format!("nothing without {min}")))?;
-    let number = |field, found, most: u16| {
-        let found = in_range(field, found, 0..=u32::from(most))?;
-        Ok::<_, Invalid>(u16::try_from(found).unwrap_or(u16::MAX))
+    let first =
+        first.ok_or_else(|| Invalid::new(max_field, value, format!("nothing without {min_field}")))?;
+    let number = |field, value, limit: u16| {
+        let value = in_range(field, value, 0..=u32::from(limit))?;
+        Ok::<_, Invalid>(u16::try_from(value).unwrap_or(u16::MAX))
     };
     if is_icmp {
-        let code = last.map(|code| number(max, code, 255)).transpose()?;
-        return Ok((Some(number(min, first, 255)?), code));
+        let code = last.map(|code| number(max_field, code, 255)).transpose()?;
+        return Ok((Some(number(min_field, first, 255)?), code));
     }
-    let first = number(min, first, u16::MAX)?;
-    let last = last.map_or(Ok(first), |last| number(max, last, u16::MAX))?;
+    let first = number(min_field, first, u16::MAX)?;
+    let last = last.map_or(Ok(first), |last| number(max_field, last, u16::MAX))?;
     match first <= last {
         true => Ok((Some(first), Some(last))),
-        false => Err(Invalid::new(max, last, format!("{first} to 65535, as {min} is {first}"))),
+        false => Err(Invalid::new(max_field, last, format!("{first} to 65535, as {min_field} is {first}"))),
     }
 }
 
@@ -122,9 +129,9 @@ fn ports(spec: &RuleSpec, protocol: Option<u8>) -> Result<(Option<u16>, Option<u
 mod tests {
     use super::*;
 
-    fn made(spec: &RuleSpec) -> Result<RuleRecord, Invalid> {
-        let remote = match remote(spec)? {
-            Named::Prefix(prefix) => RemoteRecord::Prefix(prefix),
+    fn parse(spec: &RuleSpec) -> Result<RuleRecord, Invalid> {
+        let remote = match parse_remote(spec)? {
+            RemoteRef::Prefix(prefix) => RemoteRecord::Prefix(prefix),
             _ => RemoteRecord::Anybody,
         };
         rule(spec, remote)
@@ -135,13 +142,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_said_is_taken_from_the_rest() {
-        let rule = made(&RuleSpec::default()).unwrap();
+    fn omitted_fields_are_inferred() {
+        let rule = parse(&RuleSpec::default()).unwrap();
         assert_eq!(
             (rule.is_egress, rule.is_ipv6, rule.protocol, rule.first_port),
             (false, false, None, None)
         );
-        let rule = made(&RuleSpec { remote_ip_prefix: "fd00::5".to_owned(), ..tcp(Some(80), None) }).unwrap();
+        let rule =
+            parse(&RuleSpec { remote_ip_prefix: "fd00::5".to_owned(), ..tcp(Some(80), None) }).unwrap();
         assert_eq!((rule.is_ipv6, rule.first_port, rule.last_port), (true, Some(80), Some(80)));
         assert_eq!(rule.remote, RemoteRecord::Prefix("fd00::5/128".parse().unwrap()));
         let ping = RuleSpec {
@@ -150,12 +158,12 @@ mod tests {
             ethertype: EtherType::Ipv6.into(),
             ..RuleSpec::default()
         };
-        let rule = made(&ping).unwrap();
+        let rule = parse(&ping).unwrap();
         assert_eq!((rule.protocol, rule.first_port, rule.last_port), (Some(58), Some(128), None));
     }
 
     #[test]
-    fn rule_that_would_allow_something_else_is_refused() {
+    fn invalid_or_inconsistent_rules_are_rejected() {
         let v4 = || "10.0.0.0/8".to_owned();
         for (spec, field) in [
             (tcp(Some(90), Some(80)), "port_range_max"),
@@ -177,8 +185,8 @@ mod tests {
                 "remote_ip_prefix",
             ),
         ] {
-            let refused = made(&spec).unwrap_err().to_string();
-            assert!(refused.starts_with(&format!("{field}: ")), "{refused}");
+            let error = parse(&spec).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{field}: ")), "{error}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Subnets, as people ask for them.
+//! Validates subnet requests.
 
 use std::net::IpAddr;
 
@@ -6,21 +6,25 @@ use ipnet::IpNet;
 use prismnet_proto::v1::{self, AddressRanges, SubnetSpec, Texts};
 use uuid::Uuid;
 
-use super::{Invalid, address, at_most, fixed, name, notes::notes, optional, quoted, routes, text};
+use super::{
+    Invalid, ensure_max_len, ensure_unchanged, notes::notes, parse_address, parse_optional, parse_routes,
+    quoted, validate_name, validate_text,
+};
 use crate::{
     ipam::{self, Range},
-    metadata::records::{Ipv6Mode, Notes, Stamp, SubnetRecord},
+    metadata::records::{Annotations, Ipv6Mode, Stamp, SubnetRecord},
 };
 
 const RANGES_MAX: usize = 100;
-/// What guests can be told by DHCP without trouble.
+/// These limits keep the options small enough for a DHCP reply.
 const DNS_SERVERS_MAX: usize = 5;
 const ROUTES_MAX: usize = 20;
-/// More addresses than that are no subnet: they are a mistake.
-const BITS_MIN: (u8, u8) = (8, 32);
-/// What a guest makes its own address of (RFC 4862 §5.5.3).
-const BITS_OF_SELF_MADE: u8 = 64;
-/// Where guests have no addresses: what means something else to every host, and what the network itself is asked at and works with.
+/// The shortest IPv4 and IPv6 prefixes. A larger subnet is assumed to be a mistake.
+const PREFIX_LEN_MIN: (u8, u8) = (8, 32);
+/// The prefix length that SLAAC requires (RFC 4862 §5.5.3).
+const SLAAC_PREFIX_LEN: u8 = 64;
+/// Ranges that subnets must not overlap: special-purpose addresses, and those that PrismNET uses for guest
+/// services and internally.
 const RESERVED: [&str; 10] = [
     "0.0.0.0/8",
     "127.0.0.0/8",
@@ -34,53 +38,57 @@ const RESERVED: [&str; 10] = [
     "fd50:4e50::/96",
 ];
 
-/// A subnet. Whose it is, the editor knows.
-pub(crate) fn subnet(spec: &SubnetSpec, before: Option<SubnetRecord>) -> Result<SubnetRecord, Invalid> {
-    let before = match before {
-        Some(before) => {
-            let wanted = optional("cidr", &spec.cidr, cidr)?;
-            fixed("cidr", wanted.map(|wanted| wanted.to_string()), before.cidr.to_string())?;
-            let mode = mode(spec.ipv6_mode, before.cidr, before.ipv6_mode)?;
-            if let Some(now) = before.ipv6_mode {
-                fixed("ipv6_mode", mode, now)?;
+/// Applies `spec` to an existing or new subnet. The editor sets the network of a new one.
+pub(crate) fn subnet(spec: &SubnetSpec, current: Option<SubnetRecord>) -> Result<SubnetRecord, Invalid> {
+    let current = match current {
+        Some(current) => {
+            let requested = parse_optional("cidr", &spec.cidr, parse_cidr)?;
+            ensure_unchanged(
+                "cidr",
+                requested.map(|requested| requested.to_string()),
+                current.cidr.to_string(),
+            )?;
+            let mode = parse_ipv6_mode(spec.ipv6_mode, current.cidr, current.ipv6_mode)?;
+            if let Some(current_mode) = current.ipv6_mode {
+                ensure_unchanged("ipv6_mode", mode, current_mode)?;
             }
-            before
+            current
         }
         None => new_subnet(spec)?,
     };
     let gateway = match spec.gateway.as_deref() {
-        Some(wanted) => gateway(wanted, before.cidr)?,
-        None => before.gateway,
+        Some(requested) => parse_gateway(requested, current.cidr)?,
+        None => current.gateway,
     };
     Ok(SubnetRecord {
-        name: name(spec.name.as_deref(), before.name)?,
-        description: text("description", spec.description.as_deref(), before.description)?,
+        name: validate_name(spec.name.as_deref(), current.name)?,
+        description: validate_text("description", spec.description.as_deref(), current.description)?,
         gateway,
         ranges: match &spec.allocation_ranges {
-            Some(wanted) => ranges(wanted, before.cidr)?,
-            None => before.ranges,
+            Some(requested) => parse_ranges(requested, current.cidr)?,
+            None => current.ranges,
         },
-        has_dhcp: spec.dhcp.unwrap_or(before.has_dhcp),
+        has_dhcp: spec.dhcp.unwrap_or(current.has_dhcp),
         dns_servers: match &spec.dns_servers {
-            Some(wanted) => dns_servers(wanted)?,
-            None => before.dns_servers,
+            Some(requested) => parse_dns_servers(requested)?,
+            None => current.dns_servers,
         },
         routes: match &spec.host_routes {
-            Some(wanted) => routes("host_routes", wanted, ROUTES_MAX)?,
-            None => before.routes,
+            Some(requested) => parse_routes("host_routes", requested, ROUTES_MAX)?,
+            None => current.routes,
         },
-        notes: notes(spec.notes.as_ref(), before.notes)?,
-        ..before
+        notes: notes(spec.notes.as_ref(), current.notes)?,
+        ..current
     })
 }
 
 fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, Invalid> {
-    let cidr = cidr("cidr", &spec.cidr)?;
-    let usual_mode = (!cidr.addr().is_ipv4()).then_some(Ipv6Mode::Stateful);
-    let usable = ipam::usable(cidr);
+    let cidr = parse_cidr("cidr", &spec.cidr)?;
+    let default_mode = (!cidr.addr().is_ipv4()).then_some(Ipv6Mode::Stateful);
+    let usable = ipam::usable_range(cidr);
     let gateway = match spec.gateway.as_deref() {
-        Some(wanted) => gateway(wanted, cidr)?,
-        // Whoever is alone in a subnet needs its only address.
+        Some(requested) => parse_gateway(requested, cidr)?,
+        // A single-address subnet has no gateway, so that a port can use the address.
         None => Some(usable.0).filter(|first| *first != usable.1),
     };
     Ok(SubnetRecord {
@@ -89,27 +97,27 @@ fn new_subnet(spec: &SubnetSpec) -> Result<SubnetRecord, Invalid> {
         description: String::new(),
         cidr,
         gateway,
-        ranges: ipam::without(usable, gateway),
+        ranges: ipam::exclude(usable, gateway),
         has_dhcp: true,
         dns_servers: Vec::new(),
         routes: Vec::new(),
-        ipv6_mode: mode(spec.ipv6_mode, cidr, usual_mode)?,
+        ipv6_mode: parse_ipv6_mode(spec.ipv6_mode, cidr, default_mode)?,
         stamp: Stamp::default(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     })
 }
 
-fn cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
+fn parse_cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
     let Ok(cidr) = text.parse::<IpNet>() else {
         return Err(Invalid::new(field, quoted(text), "a network, such as 10.0.0.0/24 or fd00:1::/64"));
     };
-    // Whoever writes other bits may have meant another network.
+    // Reject host bits instead of clearing them: the caller may have meant another network.
     if cidr != cidr.trunc() {
         return Err(Invalid::new(field, cidr, cidr.trunc().to_string()));
     }
-    let bits_min = if cidr.addr().is_ipv4() { BITS_MIN.0 } else { BITS_MIN.1 };
-    if cidr.prefix_len() < bits_min {
-        return Err(Invalid::new(field, cidr, format!("a smaller network, from /{bits_min} on")));
+    let prefix_len_min = if cidr.addr().is_ipv4() { PREFIX_LEN_MIN.0 } else { PREFIX_LEN_MIN.1 };
+    if cidr.prefix_len() < prefix_len_min {
+        return Err(Invalid::new(field, cidr, format!("a smaller network, from /{prefix_len_min} on")));
     }
     let mut reserved = RESERVED.iter().filter_map(|reserved| reserved.parse::<IpNet>().ok());
     match reserved.find(|reserved| ipam::overlap(*reserved, cidr)) {
@@ -120,53 +128,62 @@ fn cidr(field: &str, text: &str) -> Result<IpNet, Invalid> {
     }
 }
 
-fn mode(wanted: i32, cidr: IpNet, before: Option<Ipv6Mode>) -> Result<Option<Ipv6Mode>, Invalid> {
-    let mode = match v1::Ipv6Mode::try_from(wanted) {
-        Ok(v1::Ipv6Mode::Unspecified) => return Ok(before),
+fn parse_ipv6_mode(
+    requested: i32,
+    cidr: IpNet,
+    current: Option<Ipv6Mode>,
+) -> Result<Option<Ipv6Mode>, Invalid> {
+    let mode = match v1::Ipv6Mode::try_from(requested) {
+        Ok(v1::Ipv6Mode::Unspecified) => return Ok(current),
         Ok(v1::Ipv6Mode::Stateful) => Ipv6Mode::Stateful,
         Ok(v1::Ipv6Mode::Stateless) => Ipv6Mode::Stateless,
         Ok(v1::Ipv6Mode::Slaac) => Ipv6Mode::Slaac,
-        Err(_unknown) => return Err(Invalid::new("ipv6_mode", wanted, "STATEFUL, STATELESS or SLAAC")),
+        Err(_unknown) => return Err(Invalid::new("ipv6_mode", requested, "STATEFUL, STATELESS or SLAAC")),
     };
     if cidr.addr().is_ipv4() {
         return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), "nothing for a subnet of IPv4"));
     }
-    if mode != Ipv6Mode::Stateful && cidr.prefix_len() != BITS_OF_SELF_MADE {
+    if mode != Ipv6Mode::Stateful && cidr.prefix_len() != SLAAC_PREFIX_LEN {
         let accepted = "STATEFUL, unless the subnet is a /64, from which guests derive their own addresses";
         return Err(Invalid::new("ipv6_mode", format!("{mode:?}"), accepted));
     }
     Ok(Some(mode))
 }
 
-fn gateway(wanted: &str, cidr: IpNet) -> Result<Option<IpAddr>, Invalid> {
-    let wanted = optional("gateway", wanted, address)?;
-    match wanted {
-        Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() && cidr.addr().is_ipv6() => Ok(wanted),
-        _ => wanted.map(|wanted| inside("gateway", wanted, cidr)).transpose(),
+fn parse_gateway(requested: &str, cidr: IpNet) -> Result<Option<IpAddr>, Invalid> {
+    let requested = parse_optional("gateway", requested, parse_address)?;
+    match requested {
+        Some(IpAddr::V6(gateway)) if gateway.is_unicast_link_local() && cidr.addr().is_ipv6() => {
+            Ok(requested)
+        }
+        _ => requested.map(|requested| ensure_usable("gateway", requested, cidr)).transpose(),
     }
 }
 
-/// An address that somebody can have in the subnet.
-fn inside(field: &str, found: IpAddr, cidr: IpNet) -> Result<IpAddr, Invalid> {
-    let (first, last) = ipam::usable(cidr);
-    match (first..=last).contains(&found) {
-        true => Ok(found),
-        false => Err(Invalid::new(field, found, format!("{first} to {last}"))),
+/// Checks that an address is in the subnet's assignable range.
+fn ensure_usable(field: &str, ip: IpAddr, cidr: IpNet) -> Result<IpAddr, Invalid> {
+    let (first, last) = ipam::usable_range(cidr);
+    match (first..=last).contains(&ip) {
+        true => Ok(ip),
+        false => Err(Invalid::new(field, ip, format!("{first} to {last}"))),
     }
 }
 
-fn ranges(wanted: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, Invalid> {
+fn parse_ranges(requested: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, Invalid> {
     let mut ranges: Vec<Range> = Vec::new();
-    for (index, range) in at_most("allocation_ranges", &wanted.ranges, RANGES_MAX)?.iter().enumerate() {
-        let within = |invalid: Invalid| invalid.within("allocation_ranges", index);
-        let end = |field, text| address(field, text).and_then(|found| inside(field, found, cidr));
-        let first = end("first", range.first.as_str()).map_err(within)?;
-        let last = end("last", range.last.as_str()).map_err(within)?;
+    for (index, range) in
+        ensure_max_len("allocation_ranges", &requested.ranges, RANGES_MAX)?.iter().enumerate()
+    {
+        let at_index = |invalid: Invalid| invalid.at_index("allocation_ranges", index);
+        let parse_bound =
+            |field, text| parse_address(field, text).and_then(|ip| ensure_usable(field, ip, cidr));
+        let first = parse_bound("first", range.first.as_str()).map_err(at_index)?;
+        let last = parse_bound("last", range.last.as_str()).map_err(at_index)?;
         if last < first {
-            return Err(within(Invalid::new("last", last, format!("{first} or a later address"))));
+            return Err(at_index(Invalid::new("last", last, format!("{first} or a later address"))));
         }
         if ranges.iter().any(|(other_first, other_last)| *other_first <= last && first <= *other_last) {
-            return Err(within(Invalid::new("first", first, "ranges that do not overlap")));
+            return Err(at_index(Invalid::new("first", first, "ranges that do not overlap")));
         }
         ranges.push((first, last));
     }
@@ -174,10 +191,10 @@ fn ranges(wanted: &AddressRanges, cidr: IpNet) -> Result<Vec<Range>, Invalid> {
     Ok(ranges)
 }
 
-fn dns_servers(wanted: &Texts) -> Result<Vec<IpAddr>, Invalid> {
+fn parse_dns_servers(requested: &Texts) -> Result<Vec<IpAddr>, Invalid> {
     let mut servers = Vec::new();
-    for text in at_most("dns_servers", &wanted.texts, DNS_SERVERS_MAX)? {
-        let server = address("dns_servers", text)?;
+    for text in ensure_max_len("dns_servers", &requested.texts, DNS_SERVERS_MAX)? {
+        let server = parse_address("dns_servers", text)?;
         if servers.contains(&server) {
             return Err(Invalid::new("dns_servers", server, "each server once"));
         }
@@ -192,12 +209,12 @@ mod tests {
 
     use super::*;
 
-    fn of(cidr: &str) -> SubnetSpec {
+    fn with_cidr(cidr: &str) -> SubnetSpec {
         SubnetSpec { cidr: cidr.to_owned(), ..SubnetSpec::default() }
     }
 
-    fn refusal(spec: &SubnetSpec, before: Option<SubnetRecord>) -> String {
-        subnet(spec, before).unwrap_err().to_string()
+    fn error_message(spec: &SubnetSpec, current: Option<SubnetRecord>) -> String {
+        subnet(spec, current).unwrap_err().to_string()
     }
 
     fn ranges_of(record: &SubnetRecord) -> Vec<String> {
@@ -205,79 +222,90 @@ mod tests {
     }
 
     #[test]
-    fn new_subnet_gives_all_that_is_not_the_gateways() {
-        let made = subnet(&of("10.0.0.0/24"), None).unwrap();
-        assert_eq!(made.gateway, "10.0.0.1".parse().ok());
-        assert_eq!((ranges_of(&made), made.ipv6_mode), (vec!["10.0.0.2 10.0.0.254".to_owned()], None));
-        let made =
-            subnet(&SubnetSpec { gateway: Some("10.0.0.9".to_owned()), ..of("10.0.0.0/24") }, None).unwrap();
-        assert_eq!(ranges_of(&made), ["10.0.0.1 10.0.0.8", "10.0.0.10 10.0.0.254"]);
-        let made = subnet(&SubnetSpec { gateway: Some(String::new()), ..of("10.0.0.0/24") }, None).unwrap();
-        assert_eq!((ranges_of(&made), made.gateway), (vec!["10.0.0.1 10.0.0.254".to_owned()], None));
-        let made = subnet(&of("10.0.0.7/32"), None).unwrap();
-        assert_eq!((ranges_of(&made), made.gateway), (vec!["10.0.0.7 10.0.0.7".to_owned()], None));
-        let made = subnet(&of("fd00:1::/64"), None).unwrap();
-        assert_eq!((made.gateway, made.ipv6_mode), ("fd00:1::1".parse().ok(), Some(Ipv6Mode::Stateful)));
+    fn default_ranges_exclude_only_the_gateway() {
+        let created = subnet(&with_cidr("10.0.0.0/24"), None).unwrap();
+        assert_eq!(created.gateway, "10.0.0.1".parse().ok());
+        assert_eq!((ranges_of(&created), created.ipv6_mode), (vec!["10.0.0.2 10.0.0.254".to_owned()], None));
+        let created =
+            subnet(&SubnetSpec { gateway: Some("10.0.0.9".to_owned()), ..with_cidr("10.0.0.0/24") }, None)
+                .unwrap();
+        assert_eq!(ranges_of(&created), ["10.0.0.1 10.0.0.8", "10.0.0.10 10.0.0.254"]);
+        let created =
+            subnet(&SubnetSpec { gateway: Some(String::new()), ..with_cidr("10.0.0.0/24") }, None).unwrap();
+        assert_eq!((ranges_of(&created), created.gateway), (vec!["10.0.0.1 10.0.0.254".to_owned()], None));
+        let created = subnet(&with_cidr("10.0.0.7/32"), None).unwrap();
+        assert_eq!((ranges_of(&created), created.gateway), (vec!["10.0.0.7 10.0.0.7".to_owned()], None));
+        let created = subnet(&with_cidr("fd00:1::/64"), None).unwrap();
+        assert_eq!(
+            (created.gateway, created.ipv6_mode),
+            ("fd00:1::1".parse().ok(), Some(Ipv6Mode::Stateful))
+        );
     }
 
     #[test]
-    fn network_that_guests_could_not_use_is_refused() {
+    fn malformed_or_reserved_cidr_is_rejected() {
         assert_eq!(
-            refusal(&of("10.0.0.5/24"), None),
+            error_message(&with_cidr("10.0.0.5/24"), None),
             "cidr: 10.0.0.5/24 is not accepted; accepted: 10.0.0.0/24"
         );
-        for wrong in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/7", "0.0.0.0/0", "fd00::/16"] {
-            assert!(refusal(&of(wrong), None).starts_with("cidr: "), "{wrong}");
+        for invalid in ["", "10.0.0.0", "10.0.0.0/33", "10.0.0.0/7", "0.0.0.0/0", "fd00::/16"] {
+            assert!(error_message(&with_cidr(invalid), None).starts_with("cidr: "), "{invalid}");
         }
         for reserved in ["169.254.169.0/24", "127.0.0.0/8", "fe80::/64", "fd00:ec2::/64", "::ffff:a00:0/120"]
         {
-            assert!(refusal(&of(reserved), None).contains("does not overlap"), "{reserved}");
+            assert!(error_message(&with_cidr(reserved), None).contains("does not overlap"), "{reserved}");
         }
     }
 
     #[test]
-    fn guests_make_their_own_addresses_of_64_bits() {
-        let slaac = |cidr| SubnetSpec { ipv6_mode: v1::Ipv6Mode::Slaac.into(), ..of(cidr) };
-        let made = subnet(&slaac("fd00:1::/64"), None).unwrap();
-        assert_eq!(made.ipv6_mode, Some(Ipv6Mode::Slaac));
-        assert_eq!(subnet(&of(""), Some(made.clone())).unwrap(), made);
-        for wrong in ["fd00:1::/80", "10.0.0.0/24"] {
-            assert!(refusal(&slaac(wrong), None).starts_with("ipv6_mode: Slaac"), "{wrong}");
+    fn slaac_requires_64_bit_prefix_and_is_immutable() {
+        let slaac = |cidr| SubnetSpec { ipv6_mode: v1::Ipv6Mode::Slaac.into(), ..with_cidr(cidr) };
+        let created = subnet(&slaac("fd00:1::/64"), None).unwrap();
+        assert_eq!(created.ipv6_mode, Some(Ipv6Mode::Slaac));
+        assert_eq!(subnet(&with_cidr(""), Some(created.clone())).unwrap(), created);
+        for invalid in ["fd00:1::/80", "10.0.0.0/24"] {
+            assert!(error_message(&slaac(invalid), None).starts_with("ipv6_mode: Slaac"), "{invalid}");
         }
-        let stateful = SubnetSpec { ipv6_mode: v1::Ipv6Mode::Stateful.into(), ..of("") };
-        assert!(refusal(&stateful, Some(made)).contains("with which it was created"));
+        let stateful = SubnetSpec { ipv6_mode: v1::Ipv6Mode::Stateful.into(), ..with_cidr("") };
+        assert!(error_message(&stateful, Some(created)).contains("with which it was created"));
     }
 
     #[test]
-    fn ranges_are_inside_and_apart() {
-        let of = |ranges: &[(&str, &str)]| {
+    fn ranges_must_be_in_subnet_and_disjoint() {
+        let with_ranges = |ranges: &[(&str, &str)]| {
             let range = |&(first, last): &(&str, &str)| AddressRange {
                 first: first.to_owned(),
                 last: last.to_owned(),
             };
             let ranges = AddressRanges { ranges: ranges.iter().map(range).collect() };
-            SubnetSpec { allocation_ranges: Some(ranges), ..of("10.0.0.0/24") }
+            SubnetSpec { allocation_ranges: Some(ranges), ..with_cidr("10.0.0.0/24") }
         };
-        let made = subnet(&of(&[("10.0.0.9", "10.0.0.9"), ("10.0.0.2", "10.0.0.5")]), None).unwrap();
-        assert_eq!(ranges_of(&made), ["10.0.0.2 10.0.0.5", "10.0.0.9 10.0.0.9"]);
-        for (wrong, field) in [
+        let created =
+            subnet(&with_ranges(&[("10.0.0.9", "10.0.0.9"), ("10.0.0.2", "10.0.0.5")]), None).unwrap();
+        assert_eq!(ranges_of(&created), ["10.0.0.2 10.0.0.5", "10.0.0.9 10.0.0.9"]);
+        for (invalid, field) in [
             (&[("10.0.0.0", "10.0.0.9")][..], "allocation_ranges[0].first"),
             (&[("10.0.0.2", "10.0.0.255")][..], "allocation_ranges[0].last"),
             (&[("10.0.0.9", "10.0.0.2")][..], "allocation_ranges[0].last"),
             (&[("10.0.0.2", "fd00::1")][..], "allocation_ranges[0].last"),
             (&[("10.0.0.2", "10.0.0.9"), ("10.0.0.9", "10.0.0.10")][..], "allocation_ranges[1].first"),
         ] {
-            assert!(refusal(&of(wrong), None).starts_with(&format!("{field}: ")), "{wrong:?}");
+            assert!(
+                error_message(&with_ranges(invalid), None).starts_with(&format!("{field}: ")),
+                "{invalid:?}"
+            );
         }
     }
 
     #[test]
-    fn update_leaves_what_it_does_not_name() {
-        let made = subnet(&of("10.0.0.0/24"), None).unwrap();
-        assert_eq!(subnet(&of("10.0.0.0/24"), Some(made.clone())).unwrap(), made);
-        let spec = SubnetSpec { gateway: Some("10.0.0.254".to_owned()), ..of("") };
-        let moved = subnet(&spec, Some(made.clone())).unwrap();
-        assert_eq!(moved, SubnetRecord { gateway: "10.0.0.254".parse().ok(), ..made.clone() });
-        assert!(refusal(&of("10.0.1.0/24"), Some(made)).contains("\"10.0.0.0/24\", with which"));
+    fn update_keeps_omitted_fields() {
+        let created = subnet(&with_cidr("10.0.0.0/24"), None).unwrap();
+        assert_eq!(subnet(&with_cidr("10.0.0.0/24"), Some(created.clone())).unwrap(), created);
+        let spec = SubnetSpec { gateway: Some("10.0.0.254".to_owned()), ..with_cidr("") };
+        let updated = subnet(&spec, Some(created.clone())).unwrap();
+        assert_eq!(updated, SubnetRecord { gateway: "10.0.0.254".parse().ok(), ..created.clone() });
+        assert!(
+            error_message(&with_cidr("10.0.1.0/24"), Some(created)).contains("\"10.0.0.0/24\", with which")
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Explains packets that the policy for node access stops, as `bpf/access.h` decides it.
+//! Explains packets that the node access policy blocks. Mirrors `bpf/access.h`.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -6,27 +6,33 @@ use ipnet::IpNet;
 use prismnet_fabric::{Hop, Verdict, Vni, reserved::NAT_NETWORK};
 use uuid::Uuid;
 
-use super::{Blocker, Probe, TenantView, Traffic, probe::is_stranger};
+use super::{Blocker, Probe, TenantView, Traffic, probe::is_placeholder};
 use crate::access::Access;
 
 impl TenantView {
-    /// The reason why the policy stops a probe that the networks let out.
-    pub(super) fn closed_to_probe(&self, probe: &Probe) -> Option<Blocker> {
-        let network = match probe.there.verdict {
+    /// Returns the reason why the policy blocks a probe that routing and security groups allow.
+    pub(super) fn probe_access_blocker(&self, probe: &Probe) -> Option<Blocker> {
+        let network = match probe.forward.verdict {
             Verdict::Outside { network, .. } => network,
             // A member's view has a placeholder at each unknown address of an external network.
-            Verdict::Delivered { to, network } if is_stranger(to) => network,
+            Verdict::Delivered { to, network } if is_placeholder(to) => network,
             _ => return None,
         };
-        self.closed(probe.sender, network, probe.to, probe.traffic)
+        self.access_blocker(probe.sender, network, probe.to, probe.traffic)
     }
 
     /// The reason why a port may not send to an address through the network `exit`.
-    pub(super) fn closed(&self, sender: Uuid, exit: Vni, to: IpAddr, traffic: Traffic) -> Option<Blocker> {
+    pub(super) fn access_blocker(
+        &self,
+        sender: Uuid,
+        exit: Vni,
+        to: IpAddr,
+        traffic: Traffic,
+    ) -> Option<Blocker> {
         if exit != NAT_NETWORK && self.network(exit)?.1.physical.is_none() {
             return None;
         }
-        let access = Access::new(&self.wanted.access);
+        let access = Access::new(&self.desired.access);
         let is_through_node = exit == NAT_NETWORK
             || self.next_hop(sender, exit, to).is_some_and(|hop| access.is_closed(hop, false));
         let service = match traffic {
@@ -36,20 +42,20 @@ impl TenantView {
             Traffic::Ping if to.is_ipv6() => (58, 128 << 8),
             Traffic::Ping => (1, 8 << 8),
         };
-        let project = self.wanted.projects.get(&sender)?;
+        let project = self.desired.projects.get(&sender)?;
         if !access.is_closed(to, is_through_node) || access.allows(project, to, Some(service)) {
             return None;
         }
         let reason = format!("{to} is closed to guests, and only an operator can open it");
         Some(Blocker::new(
             reason,
-            &["access", "allow", &to.to_string(), &traffic.typed(to.is_ipv6()), "--for", project],
+            &["access", "allow", &to.to_string(), &traffic.to_cli_arg(to.is_ipv6()), "--for", project],
         ))
     }
 
     /// The gateway in an external network that gets a port's packets for an address.
     fn next_hop(&self, sender: Uuid, exit: Vni, to: IpAddr) -> Option<IpAddr> {
-        let topology = self.topologies.get(&self.wanted.network_of(sender)?)?;
+        let topology = self.topologies.get(&self.desired.network_of(sender)?)?;
         longest_match(&topology.next_hops, to).flatten().or_else(|| {
             match longest_match(&self.fabric.networks.get(&exit)?.routes, to)? {
                 Hop::Outside { from: gateway, .. } => gateway,

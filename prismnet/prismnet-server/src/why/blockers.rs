@@ -6,41 +6,41 @@ use uuid::Uuid;
 
 use super::{
     probe::Traffic,
-    view::{TenantView, called, is_of_networks},
+    view::{TenantView, is_system_port, name_or_id},
 };
 use crate::metadata::records::BindingRecord;
 
-/// What stops packets.
+/// The reason why packets are blocked, and a possible fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Blocker {
-    pub(super) why: String,
-    /// The words of a command that would change it, behind `photon net`; none: there is no such command.
+    pub(super) reason: String,
+    /// The arguments of a `photon net` command that would fix the problem. Empty if no command applies.
     pub(super) remedy: Vec<String>,
 }
 
 impl Blocker {
-    pub(super) fn new(why: impl Into<String>, remedy: &[&str]) -> Self {
-        Self { why: why.into(), remedy: remedy.iter().map(|&word| word.to_owned()).collect() }
+    pub(super) fn new(reason: impl Into<String>, remedy: &[&str]) -> Self {
+        Self { reason: reason.into(), remedy: remedy.iter().map(|&arg| arg.to_owned()).collect() }
     }
 }
 
 impl TenantView {
-    /// What a port is called.
+    /// Returns a port's name, or its ID if it has none.
     pub(super) fn port_name(&self, id: Uuid) -> String {
-        called(self.wanted.port(id).map_or("", |port| port.name.as_str()), id)
+        name_or_id(self.desired.port(id).map_or("", |port| port.name.as_str()), id)
     }
 
-    /// Why a port neither sends nor gets anything, whatever the rules say.
-    pub(super) fn standing(&self, id: Uuid) -> Option<Blocker> {
-        let port = self.wanted.port(id)?;
+    /// Returns the reason why a port can neither send nor receive, regardless of security rules.
+    pub(super) fn port_state_blocker(&self, id: Uuid) -> Option<Blocker> {
+        let port = self.desired.port(id)?;
         let name = self.port_name(id);
-        if is_of_networks(port) {
+        if is_system_port(port) {
             return Some(Blocker::new(format!("port {name} belongs to a router or a floating IP"), &[]));
         }
-        if self.wanted.networks.get(&port.network).is_some_and(|network| !network.is_enabled) {
+        if self.desired.networks.get(&port.network).is_some_and(|network| !network.is_enabled) {
             let network = self.network_name(port.network);
             let remedy = ["update", network.as_str(), "--state", "on"];
-            let remedy = if self.is_own(port.network) { &remedy[..] } else { &[] };
+            let remedy = if self.is_visible(port.network) { &remedy[..] } else { &[] };
             return Some(Blocker::new(format!("network {network} is disabled"), remedy));
         }
         if !port.is_enabled {
@@ -48,7 +48,7 @@ impl TenantView {
             return Some(Blocker::new(format!("port {name} is disabled"), &remedy));
         }
         match &port.binding {
-            Some(binding) => self.failure(id, &name, binding),
+            Some(binding) => self.node_blocker(id, &name, binding),
             None if port.alias.is_some() => None,
             None => {
                 let remedy = ["plug", &name, "--namespace", "NAMESPACE"];
@@ -57,51 +57,57 @@ impl TenantView {
         }
     }
 
-    /// Why a port does not work where it is plugged in, as its machine says.
-    fn failure(
+    /// Returns the reason why a port does not work on its node, based on the node's status.
+    fn node_blocker(
         &self,
         id: Uuid,
         name: &str,
-        BindingRecord { machine, .. }: &BindingRecord,
+        BindingRecord { machine: node, .. }: &BindingRecord,
     ) -> Option<Blocker> {
-        // Where it is not known yet, nobody sends it packets.
-        let known = self.machines.get(machine).filter(|_| self.wanted.hosts.contains_key(machine));
-        let why = match known {
-            None => format!("port {name} is plugged in on {machine}, and that node is down"),
+        // Other nodes cannot send packets to a node that has not published its tunnel endpoint.
+        let node_status = self.nodes.get(node).filter(|_| self.desired.hosts.contains_key(node));
+        let reason = match node_status {
+            None => format!("port {name} is plugged in on {node}, and that node is down"),
             Some(record) => {
                 let failure = record.failures.iter().find(|failure| failure.ports.contains(&id))?;
-                format!("port {name} does not work on {machine}: {}", failure.message)
+                format!("port {name} does not work on {node}: {}", failure.message)
             }
         };
-        Some(Blocker::new(why, &["port", "show", name]))
+        Some(Blocker::new(reason, &["port", "show", name]))
     }
 
-    /// No rule of a port lets something pass. `other` is the address at the other end, as the port knows it.
-    pub(super) fn refused(&self, id: Uuid, is_sent: bool, other: IpAddr, traffic: Traffic) -> Blocker {
+    /// Explains that none of a port's rules allows the traffic. `peer` is the remote address as the port sees
+    /// it.
+    pub(super) fn security_group_blocker(
+        &self,
+        id: Uuid,
+        is_egress: bool,
+        peer: IpAddr,
+        traffic: Traffic,
+    ) -> Blocker {
         let name = self.port_name(id);
-        let mut groups = self.groups_of(id);
+        let mut groups = self.group_names(id);
         groups.sort_unstable();
         let Some(first) = groups.first() else {
             let remedy = ["port", "update", &name, "--group", "GROUP"];
-            let verb = if is_sent { "sends" } else { "gets" };
-            let why = format!("port {name} is in no security group, and {verb} nothing but answers");
-            return Blocker::new(why, &remedy);
+            let verb = if is_egress { "sends" } else { "gets" };
+            let reason = format!("port {name} is in no security group, and {verb} nothing but answers");
+            return Blocker::new(reason, &remedy);
         };
-        let (lets, option) = if is_sent { ("out", "--to") } else { ("in", "--from") };
-        let whose = match groups.len() {
+        let (direction, option) = if is_egress { ("out", "--to") } else { ("in", "--from") };
+        let group_names = match groups.len() {
             1 => format!("security group {first}"),
             _ => format!("security groups {}", groups.join(", ")),
         };
-        let with = if is_sent { "to" } else { "from" };
-        let typed = traffic.typed(other.is_ipv6());
-        let other = if super::hosts::is_host(other) { "hosts".to_owned() } else { other.to_string() };
-        let why = format!("no rule of {whose} lets {lets} {traffic} {with} {other}");
-        Blocker::new(why, &["group", "allow", first, &typed, option, &other])
+        let preposition = if is_egress { "to" } else { "from" };
+        let traffic_arg = traffic.to_cli_arg(peer.is_ipv6());
+        let peer = if super::hosts::is_host(peer) { "hosts".to_owned() } else { peer.to_string() };
+        let reason = format!("no rule of {group_names} lets {direction} {traffic} {preposition} {peer}");
+        Blocker::new(reason, &["group", "allow", first, &traffic_arg, option, &peer])
     }
 
-    /// What the security groups of a port are called.
-    fn groups_of(&self, id: Uuid) -> Vec<String> {
-        let groups = self.wanted.port(id).into_iter().flat_map(|port| &port.groups);
+    fn group_names(&self, id: Uuid) -> Vec<String> {
+        let groups = self.desired.port(id).into_iter().flat_map(|port| &port.groups);
         groups.map(|id| self.groups.get(id).cloned().unwrap_or_else(|| id.to_string())).collect()
     }
 }

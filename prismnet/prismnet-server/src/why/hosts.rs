@@ -1,4 +1,4 @@
-//! Questions with a node at one end.
+//! Reachability queries with a node as one endpoint.
 
 use std::net::IpAddr;
 
@@ -6,56 +6,63 @@ use ipnet::IpNet;
 use prismnet_proto::hosts::HOSTS;
 use uuid::Uuid;
 
-use super::{Blocker, Diagnosis, End, Ends, Probe, TenantView, Traffic, add_stranger, missing};
+use super::{
+    Blocker, Diagnosis, Probe, QueryEndpoint, QueryLabels, TenantView, Traffic, add_placeholder,
+    port_not_found,
+};
 use crate::{editor::EditError, plan::hosts};
 
-/// Whether guests know a node by this address.
+/// Whether this is one of the addresses that nodes have in guest networks.
 pub(super) fn is_host(address: IpAddr) -> bool {
     HOSTS.parse().is_ok_and(|hosts: IpNet| hosts.contains(&address))
 }
 
 impl TenantView {
-    /// The address of the node that a port is plugged in at.
-    pub(super) fn node_of(&self, port: Uuid) -> Option<IpAddr> {
-        self.wanted.hosts.get(&self.wanted.port(port)?.binding.as_ref()?.machine).copied()
+    /// Returns the address of the node that a port is attached on.
+    pub(super) fn node_address(&self, port: Uuid) -> Option<IpAddr> {
+        self.desired.hosts.get(&self.desired.port(port)?.binding.as_ref()?.machine).copied()
     }
 
-    /// From the nodes' own ports, as load balancers and tunnels send. One node that is stopped is enough.
-    pub(super) fn sent_by_host(&self, to: End, traffic: Traffic) -> Result<Diagnosis, EditError> {
-        let (id, typed) = self.receiver(to)?;
-        let (port, ends) =
-            (self.found(id)?, Ends { from: "host".to_owned(), to: self.port_name(id), traffic });
-        if let Some(obstacle) = self.standing(id) {
-            return Ok(ends.stopped(obstacle));
+    /// Diagnoses traffic from the nodes' own ports, which load balancers and tunnels use. Reports a failure
+    /// if any node is blocked.
+    pub(super) fn diagnose_from_host(
+        &self,
+        to: QueryEndpoint,
+        traffic: Traffic,
+    ) -> Result<Diagnosis, EditError> {
+        let (id, requested_address) = self.resolve_destination(to)?;
+        let port = self.require_port(id)?;
+        let labels = QueryLabels { from: "host".to_owned(), to: self.port_name(id), traffic };
+        if let Some(blocker) = self.port_state_blocker(id) {
+            return Ok(labels.stopped(blocker));
         }
-        let own = port
-            .addresses
-            .iter()
-            .find(|own| own.address.is_ipv4() && typed.is_none_or(|typed| typed == own.address));
-        let Some(own) = own else {
-            return match self.node_of(id).filter(|_| typed.is_some()) {
-                Some(node) => self.sent_from_outside(node, to, traffic),
-                None => Ok(ends.stopped(Blocker::new("nodes reach guests only by IPv4", &[]))),
+        let fixed = port.addresses.iter().find(|fixed| {
+            fixed.address.is_ipv4()
+                && requested_address.is_none_or(|requested_address| requested_address == fixed.address)
+        });
+        let Some(fixed) = fixed else {
+            return match self.node_address(id).filter(|_| requested_address.is_some()) {
+                Some(node) => self.diagnose_from_external(node, to, traffic),
+                None => Ok(labels.stopped(Blocker::new("nodes reach guests only by IPv4", &[]))),
             };
         };
-        if self.wanted.subnets.get(&own.subnet).is_some_and(|subnet| subnet.gateway.is_none()) {
-            return Ok(ends.stopped(Blocker::new(
+        if self.desired.subnets.get(&fixed.subnet).is_some_and(|subnet| subnet.gateway.is_none()) {
+            return Ok(labels.stopped(Blocker::new(
                 "its subnet has no gateway, so it has no route back to the nodes",
                 &[],
             )));
         }
-        let (vni, mut fabric) =
-            (self.wanted.networks.get(&port.network).ok_or_else(|| missing(id))?.vni, self.fabric.clone());
-        let sources = hosts::addresses(self.wanted.hosts.keys());
+        let vni = self.desired.networks.get(&port.network).ok_or_else(|| port_not_found(id))?.vni;
+        let mut fabric = self.fabric.clone();
+        let sources = hosts::addresses(self.desired.hosts.keys());
         let sources = sources.keys().map(|address| IpAddr::V4(*address));
-        // They have ports there only once something needs them. A stranger's id is lower than theirs, so it is found first.
-        let sender = add_stranger(
-            fabric.networks.get_mut(&vni).ok_or_else(|| missing(id))?,
-            vni,
-            sources.clone().collect(),
-        );
-        let trips = sources.filter_map(|from| Probe::new(&fabric, sender, (from, own.address), traffic));
-        let answers = trips.map(|trip| self.told(&trip, self.fate(&trip, Some(id)), &ends));
-        answers.min_by_key(|told| told.reason.is_empty()).ok_or_else(|| missing(id))
+        // Nodes get ports in a network only on demand, so use a placeholder. Its ID is lower than those of
+        // the nodes' ports, so it is matched first.
+        let network = fabric.networks.get_mut(&vni).ok_or_else(|| port_not_found(id))?;
+        let sender = add_placeholder(network, vni, sources.clone().collect());
+        let probes = sources.filter_map(|from| Probe::new(&fabric, sender, (from, fixed.address), traffic));
+        let diagnoses =
+            probes.map(|probe| self.build_diagnosis(&probe, self.evaluate(&probe, Some(id)), &labels));
+        diagnoses.min_by_key(|diagnosis| diagnosis.reason.is_empty()).ok_or_else(|| port_not_found(id))
     }
 }

@@ -8,115 +8,144 @@ use uuid::Uuid;
 use super::{
     blockers::Blocker,
     probe::Probe,
-    view::{TenantView, called},
+    view::{TenantView, name_or_id},
 };
 use crate::metadata::records::{PortRecord, RouterRecord, SubnetRecord};
 
-/// An address of a port, and the subnet that it is of.
-struct Seat<'a> {
+/// A subnet and its ID.
+struct SubnetRef<'a> {
     id: Uuid,
     subnet: &'a SubnetRecord,
 }
 
-impl Seat<'_> {
-    fn called(&self) -> String {
-        called(&self.subnet.name, self.id)
+impl SubnetRef<'_> {
+    fn display_name(&self) -> String {
+        name_or_id(&self.subnet.name, self.id)
     }
 }
 
 impl TenantView {
-    fn seat(&self, port: &PortRecord, address: IpAddr) -> Option<Seat<'_>> {
-        let own = port.addresses.iter().find(|own| own.address == address)?;
-        self.wanted.subnets.get(&own.subnet).map(|subnet| Seat { id: own.subnet, subnet })
+    fn subnet_of(&self, port: &PortRecord, address: IpAddr) -> Option<SubnetRef<'_>> {
+        let fixed = port.addresses.iter().find(|fixed| fixed.address == address)?;
+        self.desired.subnets.get(&fixed.subnet).map(|subnet| SubnetRef { id: fixed.subnet, subnet })
     }
 
-    fn is_at(&self, router: &RouterRecord, network: Uuid) -> bool {
-        let mut subnets = router.interfaces.keys().filter_map(|subnet| self.wanted.subnets.get(subnet));
+    fn has_interface_in(&self, router: &RouterRecord, network: Uuid) -> bool {
+        let mut subnets = router.interfaces.keys().filter_map(|subnet| self.desired.subnets.get(subnet));
         subnets.any(|subnet| subnet.network == network)
     }
 
-    /// The routers that the caller knows and that connect a network.
+    /// Returns the routers on a network that are visible to the caller.
     fn routers(&self, network: Uuid) -> impl Iterator<Item = (Uuid, &Arc<RouterRecord>)> {
-        let routers = self.wanted.routers.iter();
-        let own = routers.filter(move |(id, router)| self.is_own(**id) && self.is_at(router, network));
-        own.map(|(id, router)| (*id, router))
+        let routers = self.desired.routers.iter();
+        let visible = routers
+            .filter(move |(id, router)| self.is_visible(**id) && self.has_interface_in(router, network));
+        visible.map(|(id, router)| (*id, router))
     }
 
-    /// Why packets do not get from one port to another one, which is at an address. Both are there, and no rule was asked.
-    pub(super) fn between(&self, from: (Uuid, IpAddr), to: (Uuid, IpAddr)) -> Option<Blocker> {
-        let (sender, receiver) = (self.wanted.port(from.0)?, self.wanted.port(to.0)?);
-        let (here, there) = (self.seat(sender, from.1)?, self.seat(receiver, to.1)?);
-        let [near, far] = [&here, &there].map(|seat| self.network_name(seat.subnet.network));
-        let (own, other) = (here.subnet.cidr, there.subnet.cidr);
-        if own.contains(&other) || other.contains(&own) {
+    /// Explains why there is no route between two existing ports, given as (port, address) pairs. Security
+    /// rules are not considered.
+    pub(super) fn routing_blocker(&self, from: (Uuid, IpAddr), to: (Uuid, IpAddr)) -> Option<Blocker> {
+        let sender = self.desired.port(from.0)?;
+        let receiver = self.desired.port(to.0)?;
+        let source = self.subnet_of(sender, from.1)?;
+        let destination = self.subnet_of(receiver, to.1)?;
+        let source_network = self.network_name(source.subnet.network);
+        let destination_network = self.network_name(destination.subnet.network);
+        let source_cidr = source.subnet.cidr;
+        let destination_cidr = destination.subnet.cidr;
+        if source_cidr.contains(&destination_cidr) || destination_cidr.contains(&source_cidr) {
             let name = self.port_name(to.0);
-            let why = format!("networks {near} and {far} overlap, so no router can connect them");
-            return Some(Blocker::new(why, &["floating-ip", "create", "--port", &name]));
+            let reason = format!(
+                "networks {source_network} and {destination_network} overlap, so no router can connect them"
+            );
+            return Some(Blocker::new(reason, &["floating-ip", "create", "--port", &name]));
         }
-        let mut both =
-            self.routers(here.subnet.network).filter(|(_, router)| self.is_at(router, there.subnet.network));
-        if let Some((id, router)) = both.next() {
-            let name = called(&router.name, id);
+        let mut common_routers = self
+            .routers(source.subnet.network)
+            .filter(|(_, router)| self.has_interface_in(router, destination.subnet.network));
+        if let Some((id, router)) = common_routers.next() {
+            let name = name_or_id(&router.name, id);
             return Some(match router.is_enabled {
                 false => {
-                    let why = format!("router {name}, which connects networks {near} and {far}, is disabled");
-                    Blocker::new(why, &["router", "update", &name, "--state", "on"])
+                    let reason = format!(
+                        "router {name}, which connects networks {source_network} and {destination_network}, is disabled"
+                    );
+                    Blocker::new(reason, &["router", "update", &name, "--state", "on"])
                 }
                 true => {
-                    let why = format!("network {near} has another route to {} than by router {name}", to.1);
-                    Blocker::new(why, &["router", "show", &name])
+                    let reason = format!(
+                        "network {source_network} has another route to {} than by router {name}",
+                        to.1
+                    );
+                    Blocker::new(reason, &["router", "show", &name])
                 }
             });
         }
-        let why = format!("no router connects network {near} with network {far}");
-        Some(Blocker { why, remedy: self.connection(&here, &there) })
+        let reason =
+            format!("no router connects network {source_network} with network {destination_network}");
+        Some(Blocker { reason, remedy: self.connect_command(&source, &destination) })
     }
 
-    /// The command that connects two subnets. Of a subnet that has a router, the gateway's address is taken.
-    fn connection(&self, here: &Seat<'_>, there: &Seat<'_>) -> Vec<String> {
-        let near = self.routers(here.subnet.network).next();
-        let far = self.routers(there.subnet.network).next();
-        let [own, other] = [here, there].map(Seat::called);
-        let name = |(id, router): (Uuid, &Arc<RouterRecord>)| called(&router.name, id);
-        match (near.map(name), far.map(name)) {
-            (Some(router), None) => words(&["router", "connect", &router, &other]),
-            (None, Some(router)) => words(&["router", "connect", &router, &own]),
-            (Some(router), Some(_)) => words(&["router", "connect", &router, &other, "--port", "PORT"]),
-            (None, None) => words(&["router", "create", "NAME", "--subnet", &own, "--subnet", &other]),
+    /// Returns the command that connects two subnets. If both already have a router, the gateway addresses
+    /// are in use and an explicit port is required.
+    fn connect_command(&self, source: &SubnetRef<'_>, destination: &SubnetRef<'_>) -> Vec<String> {
+        let source_router = self.routers(source.subnet.network).next();
+        let destination_router = self.routers(destination.subnet.network).next();
+        let source_subnet = source.display_name();
+        let destination_subnet = destination.display_name();
+        let name = |(id, router): (Uuid, &Arc<RouterRecord>)| name_or_id(&router.name, id);
+        match (source_router.map(name), destination_router.map(name)) {
+            (Some(router), None) => to_args(&["router", "connect", &router, &destination_subnet]),
+            (None, Some(router)) => to_args(&["router", "connect", &router, &source_subnet]),
+            (Some(router), Some(_)) => {
+                to_args(&["router", "connect", &router, &destination_subnet, "--port", "PORT"])
+            }
+            (None, None) => to_args(&[
+                "router",
+                "create",
+                "NAME",
+                "--subnet",
+                &source_subnet,
+                "--subnet",
+                &destination_subnet,
+            ]),
         }
     }
 
-    /// Why nobody gets what a port sends to an address at which the caller knows nobody.
-    pub(super) fn to_nobody(&self, trip: &Probe) -> Option<Blocker> {
-        let Probe { sender, to, .. } = *trip;
-        let port = self.wanted.port(sender)?;
+    /// Explains why a packet is not delivered when no visible port has its destination address.
+    pub(super) fn unknown_destination_blocker(&self, probe: &Probe) -> Option<Blocker> {
+        let Probe { sender, to, .. } = *probe;
+        let port = self.desired.port(sender)?;
         if SERVICES.contains(&to) {
-            let why = format!("{to} answers tcp:53, udp:53, tcp:80, tcp:9000 and pings, and nothing else");
-            return Some(Blocker::new(why, &[]));
+            let reason = format!("{to} answers tcp:53, udp:53, tcp:80, tcp:9000 and pings, and nothing else");
+            return Some(Blocker::new(reason, &[]));
         }
         if is_link_local(to) {
             return Some(Blocker::new(format!("no packet gets to addresses like {to}"), &[]));
         }
-        let is_here =
+        let is_in_sender_network =
             |subnet: &Arc<SubnetRecord>| subnet.network == port.network && subnet.cidr.contains(&to);
-        if self.wanted.subnets.values().any(is_here) {
-            return Some(self.unheld(port.network, to));
+        if self.desired.subnets.values().any(is_in_sender_network) {
+            return Some(self.unassigned_address_blocker(port.network, to));
         }
-        let Some((vni, prefix)) = trip.there.route else { return Some(self.way_out(port, trip)) };
+        let Some((vni, prefix)) = probe.forward.route else {
+            return Some(self.external_route_blocker(port, probe));
+        };
         let hop = self.fabric.networks.get(&vni)?.routes.get(&prefix)?;
         Some(match hop {
-            Hop::Network(next) => self.unheld(self.network(*next)?.0, to),
+            Hop::Network(next) => self.unassigned_address_blocker(self.network(*next)?.0, to),
             Hop::Port(next) => {
-                let why = format!("the route to {prefix} leads to {next}, and no port that works has it");
-                Blocker::new(why, &["port", "list"])
+                let reason = format!("the route to {prefix} leads to {next}, and no port that works has it");
+                Blocker::new(reason, &["port", "list"])
             }
             Hop::Outside { network, .. } => match self.is_gateway(*network, to) {
-                true => self.unheld(self.network(*network)?.0, to),
+                true => self.unassigned_address_blocker(self.network(*network)?.0, to),
                 false if to.is_ipv6() => {
                     let router = self
                         .routers(port.network)
                         .next()
-                        .map_or_else(|| "ROUTER".to_owned(), |(id, router)| called(&router.name, id));
+                        .map_or_else(|| "ROUTER".to_owned(), |(id, router)| name_or_id(&router.name, id));
                     let remedy = [
                         "router",
                         "update",
@@ -128,9 +157,9 @@ impl TenantView {
                 }
                 false => {
                     let name = self.port_name(sender);
-                    let why =
+                    let reason =
                         format!("port {name} has no floating IP, and no router provides source NAT for it");
-                    Blocker::new(why, &["floating-ip", "create", "--port", &name])
+                    Blocker::new(reason, &["floating-ip", "create", "--port", &name])
                 }
             },
         })
@@ -140,9 +169,9 @@ impl TenantView {
         self.fabric.networks.get(&vni).is_some_and(|network| network.gateways.contains(&address))
     }
 
-    /// There is nobody at an address of a network, or only the network itself.
-    fn unheld(&self, id: Uuid, address: IpAddr) -> Blocker {
-        let vni = self.wanted.networks.get(&id).map(|network| network.vni);
+    /// Explains that an address in a network is unassigned or belongs to a router.
+    fn unassigned_address_blocker(&self, id: Uuid, address: IpAddr) -> Blocker {
+        let vni = self.desired.networks.get(&id).map(|network| network.vni);
         if vni.is_some_and(|vni| self.is_gateway(vni, address)) {
             return Blocker::new(
                 format!("{address} is a router's, which answers pings and nothing else"),
@@ -154,17 +183,19 @@ impl TenantView {
         Blocker::new(format!("no port in network {name} has the address {address}"), &remedy)
     }
 
-    /// Why there is no route outside.
-    fn way_out(&self, port: &PortRecord, trip: &Probe) -> Blocker {
+    /// Explains why there is no route to an external network.
+    fn external_route_blocker(&self, port: &PortRecord, probe: &Probe) -> Blocker {
         let network = self.network_name(port.network);
-        let external = self.external();
-        let subnet = self.seat(port, trip.from).map_or_else(|| "SUBNET".to_owned(), |seat| seat.called());
+        let external = self.external_network_name();
+        let subnet = self
+            .subnet_of(port, probe.from)
+            .map_or_else(|| "SUBNET".to_owned(), |subnet_ref| subnet_ref.display_name());
         let Some((id, router)) = self.routers(port.network).next() else {
-            let why = format!("no router leads from network {network} to {}", trip.to);
+            let reason = format!("no router leads from network {network} to {}", probe.to);
             let remedy = ["router", "create", "NAME", "--subnet", &subnet, "--external", &external];
-            return Blocker::new(why, &remedy);
+            return Blocker::new(reason, &remedy);
         };
-        let name = called(&router.name, id);
+        let name = name_or_id(&router.name, id);
         if !router.is_enabled {
             let remedy = ["router", "update", &name, "--state", "on"];
             return Blocker::new(format!("router {name} is disabled"), &remedy);
@@ -176,32 +207,33 @@ impl TenantView {
             }
             Some(outside) => {
                 let external = self.network_name(outside.network);
-                let family = if trip.to.is_ipv6() { "IPv6" } else { "IPv4" };
-                let why = format!("router {name} leads to network {external}, which has no {family}");
-                Blocker::new(why, &["subnet", "create", &external, "CIDR"])
+                let family = if probe.to.is_ipv6() { "IPv6" } else { "IPv4" };
+                let reason = format!("router {name} leads to network {external}, which has no {family}");
+                Blocker::new(reason, &["subnet", "create", &external, "CIDR"])
             }
         }
     }
 
-    /// The external network, if there is only one.
-    fn external(&self) -> String {
-        let mut external = self.wanted.networks.iter().filter(|(_, network)| network.is_external);
+    /// Returns the name of the only external network, or a placeholder.
+    fn external_network_name(&self) -> String {
+        let mut external = self.desired.networks.iter().filter(|(_, network)| network.is_external);
         match (external.next(), external.next()) {
-            (Some((id, network)), None) => called(&network.name, *id),
+            (Some((id, network)), None) => name_or_id(&network.name, *id),
             _ => "NETWORK".to_owned(),
         }
     }
 
-    /// Why nothing gets from an external network to the outside, or back.
-    pub(super) fn dead_end(&self, network: Uuid) -> Option<Blocker> {
-        let record = self.wanted.networks.get(&network).filter(|network| network.physical.is_none())?;
-        let name = called(&record.name, network);
-        let why = format!("external network {name} leads nowhere, since it was created without --physical");
-        Some(Blocker::new(why, &[]))
+    /// Returns a blocker if an external network has no physical network and so cannot carry traffic to or
+    /// from the outside.
+    pub(super) fn missing_uplink_blocker(&self, network: Uuid) -> Option<Blocker> {
+        let record = self.desired.networks.get(&network).filter(|network| network.physical.is_none())?;
+        let name = name_or_id(&record.name, network);
+        let reason =
+            format!("external network {name} leads nowhere, since it was created without --physical");
+        Some(Blocker::new(reason, &[]))
     }
 }
 
-/// Whether an address means something to neighbours alone.
 fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => address.is_link_local(),
@@ -209,6 +241,6 @@ fn is_link_local(address: IpAddr) -> bool {
     }
 }
 
-fn words(words: &[&str]) -> Vec<String> {
-    words.iter().map(|&word| word.to_owned()).collect()
+fn to_args(args: &[&str]) -> Vec<String> {
+    args.iter().map(|&arg| arg.to_owned()).collect()
 }

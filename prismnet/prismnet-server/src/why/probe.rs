@@ -1,4 +1,5 @@
-//! The packet that is looked at, and strangers: who is outside, and who may be at an address without the caller's knowledge.
+//! The simulated packet, and placeholder ports that stand in for external hosts and for ports hidden from the
+//! caller.
 
 use std::{
     collections::BTreeSet,
@@ -14,13 +15,13 @@ use uuid::Uuid;
 
 use super::view::TenantView;
 
-/// Somebody who sends with it has none of the ports of well-known services.
+/// A source port outside the range of well-known services.
 pub(super) const CLIENT_PORT: u16 = 40_000;
-/// It fits into every network.
+/// A small size, so that the MTU does not affect the result.
 const PACKET_BYTES: u32 = 100;
-pub(super) const HOPS: u8 = 64;
+pub(super) const HOP_LIMIT: u8 = 64;
 
-/// What is sent.
+/// A probe's protocol and destination port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Traffic {
     Tcp(u16),
@@ -30,19 +31,19 @@ pub(crate) enum Traffic {
     Ping,
 }
 
-/// A packet and what becomes of it.
+/// A simulated packet and its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Probe {
-    /// A port, or a stranger.
+    /// The ID of a port or a placeholder.
     pub(super) sender: Uuid,
     pub(super) from: IpAddr,
     pub(super) to: IpAddr,
     pub(super) traffic: Traffic,
-    pub(super) there: Explanation,
-    /// By which addresses the receiver knows both ends.
-    pub(super) ends: (IpAddr, IpAddr),
-    /// Who answers, and what becomes of that; `None`: nobody does, or the answer has nothing in its way.
-    pub(super) back: Option<(Uuid, Verdict)>,
+    pub(super) forward: Explanation,
+    /// The source and destination addresses as the receiver sees them.
+    pub(super) delivered_addresses: (IpAddr, IpAddr),
+    /// The replying port and the verdict on its reply. `None` if there is no reply or nothing can block it.
+    pub(super) reply: Option<(Uuid, Verdict)>,
 }
 
 impl Traffic {
@@ -55,8 +56,8 @@ impl Traffic {
         }
     }
 
-    /// As rules have it on the command line.
-    pub(super) fn typed(self, is_ipv6: bool) -> String {
+    /// Formats the traffic in the CLI's rule syntax.
+    pub(super) fn to_cli_arg(self, is_ipv6: bool) -> String {
         match self {
             Self::Tcp(port) => format!("tcp:{port}"),
             Self::Udp(port) => format!("udp:{port}"),
@@ -71,13 +72,13 @@ impl fmt::Display for Traffic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Ping => f.write_str("pings"),
-            _ => f.write_str(&self.typed(false)),
+            _ => f.write_str(&self.to_cli_arg(false)),
         }
     }
 }
 
 impl Probe {
-    /// Sends a packet through the networks as they are in `fabric`; `None`: nobody there is called so.
+    /// Simulates a packet in `fabric`. Returns `None` if `sender` is not one of its ports.
     pub(super) fn new(
         fabric: &Fabric,
         sender: Uuid,
@@ -86,33 +87,34 @@ impl Probe {
     ) -> Option<Self> {
         let mac = fabric.networks.values().find_map(|network| network.ports.get(&sender))?.mac;
         let payload = traffic.payload(from.is_ipv6());
-        let ip = Ip { from, to, hops: HOPS, bytes: PACKET_BYTES, fragment: None, payload };
-        let ends = fabric.ends(sender, &ip).unwrap_or((from, to));
+        let ip = Ip { from, to, hops: HOP_LIMIT, bytes: PACKET_BYTES, fragment: None, payload };
+        let delivered_addresses = fabric.translated_addresses(sender, &ip).unwrap_or((from, to));
         let packet = Packet { from: mac, to: Mac::NETWORK, vlan: None, content: Content::Ip(ip) };
         let mut flows = Flows::default();
-        let there = fabric.explain(sender, &packet, &mut flows);
-        let answer = fabric.answer(sender, &packet);
-        let back = answer.map(|(by, answer)| (by, fabric.judge(by, &answer, &mut flows)));
-        Some(Self { sender, from, to, traffic, there, ends, back })
+        let forward = fabric.explain(sender, &packet, &mut flows);
+        let reply_packet = fabric.answer(sender, &packet);
+        let reply = reply_packet
+            .map(|(responder, reply_packet)| (responder, fabric.judge(responder, &reply_packet, &mut flows)));
+        Some(Self { sender, from, to, traffic, forward, delivered_addresses, reply })
     }
 
-    /// The port that gets it, or would if the rules let it.
+    /// Returns the port that receives the packet, or would if the rules allowed it.
     pub(super) fn receiver(&self) -> Option<Uuid> {
-        self.there.receiver.map(|(_, port)| port)
+        self.forward.receiver.map(|(_, port)| port)
     }
 }
 
-/// What stands for somebody in a network whom the caller does not know. No port has such an id.
-fn stranger(vni: Vni) -> Uuid {
+/// Returns the ID of a network's placeholder port. No real port has such an ID.
+fn placeholder_id(vni: Vni) -> Uuid {
     Uuid::from_u128(vni.into())
 }
 
-pub(super) fn is_stranger(id: Uuid) -> bool {
+pub(super) fn is_placeholder(id: Uuid) -> bool {
     id.as_u128() <= u128::from(Vni::MAX)
 }
 
-/// Somebody with these addresses who lets everything in and sends what they want.
-pub(super) fn add_stranger(network: &mut Arc<Network>, vni: Vni, addresses: BTreeSet<IpAddr>) -> Uuid {
+/// Adds a placeholder port with these addresses and without port security.
+pub(super) fn add_placeholder(network: &mut Arc<Network>, vni: Vni, addresses: BTreeSet<IpAddr>) -> Uuid {
     let port = Port {
         is_enabled: true,
         mac: Mac([2, 0, 0, 0, 0, 0]),
@@ -121,8 +123,8 @@ pub(super) fn add_stranger(network: &mut Arc<Network>, vni: Vni, addresses: BTre
         groups: None,
         machine: Some(Ipv4Addr::UNSPECIFIED.into()),
     };
-    Arc::make_mut(network).ports.insert(stranger(vni), Arc::new(port));
-    stranger(vni)
+    Arc::make_mut(network).ports.insert(placeholder_id(vni), Arc::new(port));
+    placeholder_id(vni)
 }
 
 fn is_taken(network: &Network, address: IpAddr) -> bool {
@@ -132,23 +134,25 @@ fn is_taken(network: &Network, address: IpAddr) -> bool {
 }
 
 impl TenantView {
-    /// The networks with strangers wherever there may be some who get what is for an address: there, and where routes lead to ports that forward.
-    /// Whether there really are any makes no difference then.
-    pub(super) fn with_strangers(&self, address: IpAddr) -> Fabric {
+    /// Returns the fabric with placeholders wherever a hidden port could receive traffic for `address`: at
+    /// the address itself and at the next hops of routes. The result therefore does not reveal whether such a
+    /// port exists.
+    pub(super) fn fabric_with_placeholders(&self, address: IpAddr) -> Fabric {
         let mut fabric = self.fabric.clone();
-        let subnets = self.wanted.subnets.values().filter(|subnet| subnet.cidr.contains(&address));
-        let here: BTreeSet<Uuid> = subnets.map(|subnet| subnet.network).collect();
-        let networks = self.wanted.networks.iter();
-        for (id, record) in networks.filter(|(id, record)| self.has_strangers(**id, record)) {
+        let subnets = self.desired.subnets.values().filter(|subnet| subnet.cidr.contains(&address));
+        let containing_networks: BTreeSet<Uuid> = subnets.map(|subnet| subnet.network).collect();
+        let networks = self.desired.networks.iter();
+        for (id, record) in networks.filter(|(id, record)| self.may_have_hidden_ports(**id, record)) {
             let Some(network) = fabric.networks.get_mut(&record.vni) else { continue };
             let forwarders = network.routes.values().filter_map(|hop| match hop {
                 Hop::Port(address) => Some(*address),
                 Hop::Network(_) | Hop::Outside { .. } => None,
             });
-            let places = forwarders.chain(here.contains(id).then_some(address));
-            let free: BTreeSet<IpAddr> = places.filter(|place| !is_taken(network, *place)).collect();
+            let candidates = forwarders.chain(containing_networks.contains(id).then_some(address));
+            let free: BTreeSet<IpAddr> =
+                candidates.filter(|candidate| !is_taken(network, *candidate)).collect();
             if !free.is_empty() {
-                add_stranger(network, record.vni, free);
+                add_placeholder(network, record.vni, free);
             }
         }
         fabric

@@ -6,211 +6,226 @@ use prismnet_fabric::{Explanation, REASONS, Reason, Verdict, reserved::NAT_NETWO
 use uuid::Uuid;
 
 use super::{
-    Diagnosis, Ends, Outcome, Step,
+    Diagnosis, Outcome, QueryLabels, Step,
     blockers::Blocker,
-    probe::{Probe, is_stranger},
+    probe::{Probe, is_placeholder},
     view::TenantView,
 };
 
-/// What becomes of packets.
+/// The outcome of a probe, with its explanation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum PacketReport {
     Reached,
     OneWay(Blocker),
     Stopped(Blocker),
-    /// With what is known of where they are then.
+    /// The packet leaves the caller's view. The text describes where it goes.
     Beyond(String),
 }
 
-impl Ends {
-    /// Nothing gets from one end to the other one, whatever is sent.
-    pub(super) fn stopped(&self, obstacle: Blocker) -> Diagnosis {
-        let message = self.sentence(&PacketReport::Stopped(obstacle.clone()));
-        let steps = vec![Step { passes: false, message: obstacle.why, rule: None }];
-        let (remedy, outcome) = (obstacle.remedy, Outcome::Stopped);
+impl QueryLabels {
+    /// Builds the diagnosis for a blocker that stops all traffic between the endpoints.
+    pub(super) fn stopped(&self, blocker: Blocker) -> Diagnosis {
+        let message = self.summary(&PacketReport::Stopped(blocker.clone()));
+        let steps = vec![Step { passes: false, message: blocker.reason, rule: None }];
+        let remedy = blocker.remedy;
+        let outcome = Outcome::Stopped;
         Diagnosis { outcome, message, remedy, steps, addresses: None, reason: "" }
     }
 
-    fn sentence(&self, fate: &PacketReport) -> String {
+    fn summary(&self, report: &PacketReport) -> String {
         let Self { from, to, traffic } = self;
-        match fate {
+        match report {
             PacketReport::Reached => format!("{from} reaches {to} with {traffic}"),
-            PacketReport::OneWay(Blocker { why, .. }) => {
-                format!("{from} reaches {to} with {traffic}, but answers do not come back: {why}")
+            PacketReport::OneWay(Blocker { reason: cause, .. }) => {
+                format!("{from} reaches {to} with {traffic}, but answers do not come back: {cause}")
             }
-            PacketReport::Stopped(Blocker { why, .. }) => {
-                format!("{from} does not reach {to} with {traffic}: {why}")
+            PacketReport::Stopped(Blocker { reason: cause, .. }) => {
+                format!("{from} does not reach {to} with {traffic}: {cause}")
             }
-            PacketReport::Beyond(place) => format!("{from} may send {traffic} to {to}, {place}"),
+            PacketReport::Beyond(description) => format!("{from} may send {traffic} to {to}, {description}"),
         }
     }
 }
 
 impl TenantView {
-    /// What becomes of a packet, and why. `named`: the port that it is for, whatever its address says.
-    pub(super) fn fate(&self, trip: &Probe, named: Option<Uuid>) -> PacketReport {
-        if let Some(named) = named.filter(|_| trip.receiver() != named) {
-            return PacketReport::Stopped(self.missed(trip, named));
+    /// Determines a probe's outcome. `target_port` is the port that the query names, which the packet may not
+    /// reach.
+    pub(super) fn evaluate(&self, probe: &Probe, target_port: Option<Uuid>) -> PacketReport {
+        if let Some(target_port) = target_port.filter(|_| probe.receiver() != target_port) {
+            return PacketReport::Stopped(self.misrouted_blocker(probe, target_port));
         }
-        if let Some(blocker) = self.closed_to_probe(trip) {
+        if let Some(blocker) = self.probe_access_blocker(probe) {
             return PacketReport::Stopped(blocker);
         }
-        match trip.there.verdict {
+        match probe.forward.verdict {
             Verdict::Answered | Verdict::Services => PacketReport::Reached,
-            Verdict::Delivered { to, .. } if is_stranger(to) => {
-                let place = "which may belong to another project, whose rules are not visible to you";
-                PacketReport::Beyond(place.to_owned())
+            Verdict::Delivered { to, .. } if is_placeholder(to) => {
+                let description = "which may belong to another project, whose rules are not visible to you";
+                PacketReport::Beyond(description.to_owned())
             }
-            Verdict::Delivered { to, .. } => match self.way_back(trip) {
-                Some(obstacle) => PacketReport::OneWay(obstacle),
-                None if self.has(to, trip.ends.1) => PacketReport::Reached,
+            Verdict::Delivered { to, .. } => match self.reply_blocker(probe) {
+                Some(blocker) => PacketReport::OneWay(blocker),
+                None if self.has_fixed_address(to, probe.delivered_addresses.1) => PacketReport::Reached,
                 None => {
                     let name = self.port_name(to);
                     PacketReport::Beyond(format!("which goes to port {name}, which must forward it"))
                 }
             },
             Verdict::Outside { network, from } => {
-                let dead_end = self.network(network).and_then(|(id, _)| self.dead_end(id));
+                let missing_uplink =
+                    self.network(network).and_then(|(id, _)| self.missing_uplink_blocker(id));
                 let from = if network == NAT_NETWORK {
                     "the address of its node".to_owned()
                 } else {
                     from.to_string()
                 };
-                match dead_end {
-                    Some(obstacle) => PacketReport::Stopped(obstacle),
-                    None if self.node_of(trip.sender) == Some(trip.to) => PacketReport::Reached,
+                match missing_uplink {
+                    Some(blocker) => PacketReport::Stopped(blocker),
+                    None if self.node_address(probe.sender) == Some(probe.to) => PacketReport::Reached,
                     None => PacketReport::Beyond(format!(
                         "outside, where it comes from {from}; the rest is not known here"
                     )),
                 }
             }
-            Verdict::Dropped(reason) => PacketReport::Stopped(self.dropped(trip, reason)),
-            Verdict::Ignored => PacketReport::Stopped(self.dropped(trip, Reason::NoReceiver)),
+            Verdict::Dropped(reason) => PacketReport::Stopped(self.drop_blocker(probe, reason)),
+            Verdict::Ignored => PacketReport::Stopped(self.drop_blocker(probe, Reason::NoReceiver)),
         }
     }
 
-    /// Whether a port has an address itself.
-    fn has(&self, id: Uuid, address: IpAddr) -> bool {
-        self.wanted.port(id).is_some_and(|port| port.addresses.iter().any(|own| own.address == address))
+    fn has_fixed_address(&self, id: Uuid, address: IpAddr) -> bool {
+        self.desired.port(id).is_some_and(|port| port.addresses.iter().any(|fixed| fixed.address == address))
     }
 
-    /// Why a packet does not get to the port that it is for, but to somebody else or to nobody.
-    fn missed(&self, trip: &Probe, named: Uuid) -> Blocker {
-        let between = self.between((trip.sender, trip.from), (named, trip.to));
-        between.unwrap_or_else(|| Blocker::new(format!("packets to {} go elsewhere", trip.to), &[]))
+    /// Explains why a packet is not routed to the intended port.
+    fn misrouted_blocker(&self, probe: &Probe, target_port: Uuid) -> Blocker {
+        let routing_blocker = self.routing_blocker((probe.sender, probe.from), (target_port, probe.to));
+        routing_blocker.unwrap_or_else(|| Blocker::new(format!("packets to {} go elsewhere", probe.to), &[]))
     }
 
-    fn dropped(&self, trip: &Probe, reason: Reason) -> Blocker {
-        let refused = |id, is_sent, other| self.refused(id, is_sent, other, trip.traffic);
-        match (reason, trip.receiver()) {
-            (Reason::RefusedOut, _) => refused(trip.sender, true, trip.to),
-            (Reason::RefusedIn, _) if super::hosts::is_host(trip.to) => {
-                Blocker::new(format!("a node gets only answers at {}", trip.to), &[])
+    fn drop_blocker(&self, probe: &Probe, reason: Reason) -> Blocker {
+        let denied = |id, is_egress, peer| self.security_group_blocker(id, is_egress, peer, probe.traffic);
+        match (reason, probe.receiver()) {
+            (Reason::RefusedOut, _) => denied(probe.sender, true, probe.to),
+            (Reason::RefusedIn, _) if super::hosts::is_host(probe.to) => {
+                Blocker::new(format!("a node gets only answers at {}", probe.to), &[])
             }
-            (Reason::RefusedIn, Some(receiver)) => refused(receiver, false, trip.ends.0),
+            (Reason::RefusedIn, Some(receiver)) => denied(receiver, false, probe.delivered_addresses.0),
             _ => {
-                let beside = self.wanted.network_of(trip.sender);
-                let meant = self.holder(trip.to, beside).ok().flatten().map(|(id, _)| id);
-                let obstacle = meant.and_then(|meant| {
-                    self.standing(meant).or_else(|| self.between((trip.sender, trip.from), (meant, trip.to)))
+                let sender_network = self.desired.network_of(probe.sender);
+                let intended_port =
+                    self.find_port_by_address(probe.to, sender_network).ok().flatten().map(|(id, _)| id);
+                let blocker = intended_port.and_then(|intended_port| {
+                    self.port_state_blocker(intended_port).or_else(|| {
+                        self.routing_blocker((probe.sender, probe.from), (intended_port, probe.to))
+                    })
                 });
-                let obstacle = obstacle.or_else(|| self.to_nobody(trip));
-                obstacle.unwrap_or_else(|| Blocker::new(format!("it is dropped ({})", name(reason)), &[]))
+                let blocker = blocker.or_else(|| self.unknown_destination_blocker(probe));
+                blocker
+                    .unwrap_or_else(|| Blocker::new(format!("it is dropped ({})", reason_label(reason)), &[]))
             }
         }
     }
 
-    /// Why answers do not come back, if they do not.
-    fn way_back(&self, trip: &Probe) -> Option<Blocker> {
-        let ((by, verdict), (seen, own)) = (trip.back?, trip.ends);
+    /// Returns the reason why replies do not return, if any.
+    fn reply_blocker(&self, probe: &Probe) -> Option<Blocker> {
+        let (responder, verdict) = probe.reply?;
+        let (seen_source, reply_source) = probe.delivered_addresses;
         match verdict {
-            Verdict::Delivered { to, .. } if to == trip.sender => None,
+            Verdict::Delivered { to, .. } if to == probe.sender => None,
             Verdict::Dropped(Reason::SpoofedAddress) => {
-                let name = self.port_name(by);
-                let why = format!("port {name} may not send from {own}");
-                // The list that is given replaces the one that there is.
-                let pairs = self.wanted.port(by).into_iter().flat_map(|port| &port.pairs);
+                let name = self.port_name(responder);
+                let cause = format!("port {name} may not send from {reply_source}");
+                // `--allow-address` replaces the whole list, so repeat the existing pairs.
+                let pairs = self.desired.port(responder).into_iter().flat_map(|port| &port.pairs);
                 let pairs = pairs.map(|pair| match pair.mac {
                     Some(mac) => format!("{}={mac}", pair.prefix),
                     None => pair.prefix.to_string(),
                 });
-                let allowed = pairs.chain([own.to_string()]).collect::<Vec<_>>().join(",");
-                Some(Blocker::new(why, &["port", "update", &name, "--allow-address", &allowed]))
+                let allowed = pairs.chain([reply_source.to_string()]).collect::<Vec<_>>().join(",");
+                Some(Blocker::new(cause, &["port", "update", &name, "--allow-address", &allowed]))
             }
             _ => {
-                let gap = self.between((by, own), (trip.sender, trip.from));
-                let why = || format!("port {} has no way back to {seen}", self.port_name(by));
-                Some(gap.unwrap_or_else(|| Blocker::new(why(), &[])))
+                let routing_blocker =
+                    self.routing_blocker((responder, reply_source), (probe.sender, probe.from));
+                let cause = || format!("port {} has no way back to {seen_source}", self.port_name(responder));
+                Some(routing_blocker.unwrap_or_else(|| Blocker::new(cause(), &[])))
             }
         }
     }
 
-    /// All that is to be said of a packet.
-    pub(super) fn told(&self, trip: &Probe, fate: PacketReport, ends: &Ends) -> Diagnosis {
-        let (message, mut steps) = (ends.sentence(&fate), self.steps(trip));
-        let (outcome, last) = match fate {
+    /// Builds the full diagnosis for a probe.
+    pub(super) fn build_diagnosis(
+        &self,
+        probe: &Probe,
+        report: PacketReport,
+        labels: &QueryLabels,
+    ) -> Diagnosis {
+        let message = labels.summary(&report);
+        let mut steps = self.passed_steps(probe);
+        let (outcome, final_blocker) = match report {
             PacketReport::Reached => (Outcome::Reached, None),
             PacketReport::Beyond(_) => (Outcome::Beyond, None),
-            PacketReport::OneWay(obstacle) => (Outcome::OneWay, Some(obstacle)),
-            PacketReport::Stopped(obstacle) => (Outcome::Stopped, Some(obstacle)),
+            PacketReport::OneWay(blocker) => (Outcome::OneWay, Some(blocker)),
+            PacketReport::Stopped(blocker) => (Outcome::Stopped, Some(blocker)),
         };
-        let (why, remedy) = last.map(|Blocker { why, remedy }| (why, remedy)).unzip();
-        steps.extend(why.map(|message| Step { passes: false, message, rule: None }));
-        let reason = match trip.there.verdict {
-            Verdict::Dropped(reason) => name(reason),
-            _ if self.closed_to_probe(trip).is_some() => name(Reason::RefusedOut),
+        let (cause, remedy) = final_blocker.map(|Blocker { reason: cause, remedy }| (cause, remedy)).unzip();
+        steps.extend(cause.map(|message| Step { passes: false, message, rule: None }));
+        let reason = match probe.forward.verdict {
+            Verdict::Dropped(reason) => reason_label(reason),
+            _ if self.probe_access_blocker(probe).is_some() => reason_label(Reason::RefusedOut),
             _ => "",
         };
-        let addresses = Some((trip.from, trip.to));
+        let addresses = Some((probe.from, probe.to));
         Diagnosis { outcome, message, remedy: remedy.unwrap_or_default(), steps, addresses, reason }
     }
 
-    /// What lets a packet pass, as far as it gets.
-    fn steps(&self, trip: &Probe) -> Vec<Step> {
-        let Explanation { verdict, route, egress, ingress, .. } = trip.there;
-        let Probe { from, to, traffic, .. } = trip;
-        let mut steps = vec![passed(format!("{from} sends {traffic} to {to}"), None)];
+    /// Returns the checks that the packet passes, up to the point where it stops.
+    fn passed_steps(&self, probe: &Probe) -> Vec<Step> {
+        let Explanation { verdict, route, egress, ingress, .. } = probe.forward;
+        let Probe { from, to, traffic, .. } = probe;
+        let mut steps = vec![passing_step(format!("{from} sends {traffic} to {to}"), None)];
         steps.extend(route.and_then(|(vni, prefix)| {
             let (network, _) = self.network(vni)?;
             let network = self.network_name(network);
-            Some(passed(format!("network {network} has a route to {prefix}"), None))
+            Some(passing_step(format!("network {network} has a route to {prefix}"), None))
         }));
-        let is_out = matches!(
+        let passed_egress = matches!(
             verdict,
             Verdict::Delivered { .. } | Verdict::Outside { .. } | Verdict::Dropped(Reason::RefusedIn)
         );
-        if is_out {
-            steps.extend(self.let_pass(trip.sender, egress, "out"));
+        if passed_egress {
+            steps.extend(self.allow_step(probe.sender, egress, "out"));
         }
         if let Verdict::Delivered { to, .. } = verdict {
-            steps.extend(self.let_pass(to, ingress, "in"));
+            steps.extend(self.allow_step(to, ingress, "in"));
         }
         steps
     }
 
-    /// How a port lets something pass. Of strangers, nothing is said.
-    pub(super) fn let_pass(&self, id: Uuid, rule: Option<Uuid>, way: &str) -> Option<Step> {
-        let (port, name) = (self.wanted.port(id)?, self.port_name(id));
+    /// Describes why a port allows the packet. Returns `None` for placeholders.
+    pub(super) fn allow_step(&self, id: Uuid, rule: Option<Uuid>, direction: &str) -> Option<Step> {
+        let port = self.desired.port(id)?;
+        let name = self.port_name(id);
         if !port.is_guarded {
-            return Some(passed(
-                format!("port {name} has no port security, and lets everything {way}"),
+            return Some(passing_step(
+                format!("port {name} has no port security, and lets everything {direction}"),
                 None,
             ));
         }
         let id = rule?;
-        let mut groups = self.wanted.rules.iter();
+        let mut groups = self.desired.rules.iter();
         let (group, _) =
-            groups.find(|(_, records)| records.values().any(|some| some.rules.contains_key(&id)))?;
+            groups.find(|(_, records)| records.values().any(|page| page.rules.contains_key(&id)))?;
         let group = self.groups.get(group).cloned().unwrap_or_else(|| group.to_string());
-        Some(passed(format!("security group {group} of port {name} lets it {way}"), rule))
+        Some(passing_step(format!("security group {group} of port {name} lets it {direction}"), rule))
     }
 }
 
-pub(super) fn passed(message: String, rule: Option<Uuid>) -> Step {
+pub(super) fn passing_step(message: String, rule: Option<Uuid>) -> Step {
     Step { passes: true, message, rule }
 }
 
-/// What metrics call it.
-pub(super) fn name(reason: Reason) -> &'static str {
-    REASONS.iter().find(|(known, _)| *known == reason).map_or("", |(_, name)| *name)
+/// Returns the metric label of a drop reason.
+pub(super) fn reason_label(reason: Reason) -> &'static str {
+    REASONS.iter().find(|(candidate, _)| *candidate == reason).map_or("", |(_, name)| *name)
 }

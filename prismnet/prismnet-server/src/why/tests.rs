@@ -1,4 +1,5 @@
-//! What people are told, by a small town: the networks `shop` and `db` of one project, and `office`, which leads outside.
+//! Tests of reachability diagnoses, using one project's networks `shop` and `db` and the external network
+//! `office`.
 
 use metadata_store::{Entity, Record, Version, encode};
 use photon_records::DesiredState as _;
@@ -10,104 +11,109 @@ use crate::{
     metadata::{
         keys,
         records::{
-            FloatingIpRecord, GroupRecord, HostRecord, MachineRecord, NetworkRecord, OutsideRecord,
-            PhysicalRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord, RuleRecord, SubnetRecord,
-            TargetRecord,
+            ExternalGatewayRecord, FloatingIpRecord, GroupRecord, HostRecord, NetworkRecord,
+            NodeStatusRecord, PhysicalRecord, PortRecord, RemoteRecord, RouteRecord, RouterRecord,
+            RuleRecord, SubnetRecord, TargetRecord,
         },
     },
     plan::examples,
-    reconciler::Way,
-    status::MachineRecords,
+    reconciler::PacketOrigin,
+    status::NodeStatuses,
 };
 
 const PROJECT: &str = "shop";
-const OTHERS: &str = "others";
+const OTHER_PROJECT: &str = "others";
 
-/// A network and its subnet, which have the same name.
-type Place = (Uuid, Uuid);
+/// The IDs of a network and its subnet, which have the same name.
+type NetworkIds = (Uuid, Uuid);
 
-/// Records as they are read for somebody of the project.
+/// The records as a member of the project sees them.
 struct Fixture {
-    sight: TenantView,
+    view: TenantView,
     group: Uuid,
-    shop: Place,
-    db: Place,
-    office: Place,
-    web: Uuid,
-    other: Uuid,
-    store: Uuid,
+    shop: NetworkIds,
+    db: NetworkIds,
+    office: NetworkIds,
+    web_1: Uuid,
+    web_2: Uuid,
+    db_1: Uuid,
 }
 
 fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// What a record has as its name.
-fn named(name: &str) -> String {
+fn owned(name: &str) -> String {
     name.to_owned()
 }
 
-/// Ports are in the group `web`, by which they send everything, and get what is for port 80 of TCP.
-fn town() -> Fixture {
-    let nobody = Uuid::nil();
-    let mut town = Fixture {
-        sight: TenantView::new(named(PROJECT), false),
+/// Builds the fixture. All ports are in the group `web`, which allows all egress and ingress on TCP port 80.
+fn fixture() -> Fixture {
+    let nil = Uuid::nil();
+    let mut fixture = Fixture {
+        view: TenantView::new(owned(PROJECT), false),
         group: Uuid::now_v7(),
-        shop: (nobody, nobody),
-        db: (nobody, nobody),
-        office: (nobody, nobody),
-        web: nobody,
-        other: nobody,
-        store: nobody,
+        shop: (nil, nil),
+        db: (nil, nil),
+        office: (nil, nil),
+        web_1: nil,
+        web_2: nil,
+        db_1: nil,
     };
-    town.put(keys::host("host-1"), &HostRecord { links: None, address: ip("192.0.2.1") });
-    town.shop =
-        town.network(PROJECT, "10.0.1.0/24", NetworkRecord { name: named("shop"), ..examples::network(1) });
-    town.db =
-        town.network(PROJECT, "10.0.2.0/24", NetworkRecord { name: named("db"), ..examples::network(2) });
-    let physical = Some(PhysicalRecord { name: named("lan"), vlan: None });
-    let office = NetworkRecord { name: named("office"), is_external: true, physical, ..examples::network(3) };
-    town.office = town.network(OTHERS, "203.0.113.0/24", office);
+    fixture.put(keys::host("host-1"), &HostRecord { links: None, address: ip("192.0.2.1") });
+    fixture.shop = fixture.network(
+        PROJECT,
+        "10.0.1.0/24",
+        NetworkRecord { name: owned("shop"), ..examples::network(1) },
+    );
+    fixture.db =
+        fixture.network(PROJECT, "10.0.2.0/24", NetworkRecord { name: owned("db"), ..examples::network(2) });
+    let physical = Some(PhysicalRecord { name: owned("lan"), vlan: None });
+    let office = NetworkRecord { name: owned("office"), is_external: true, physical, ..examples::network(3) };
+    fixture.office = fixture.network(OTHER_PROJECT, "203.0.113.0/24", office);
     let group = GroupRecord {
-        name: named("web"),
+        name: owned("web"),
         description: String::new(),
         stamp: Default::default(),
         notes: Default::default(),
     };
-    town.put(keys::object(Kind::Group, PROJECT, town.group), &group);
-    town.allow(RuleRecord { is_egress: true, ..examples::rule(RemoteRecord::Anybody) });
-    let (protocol, port) = (Some(6), Some(80));
+    fixture.put(keys::object(Kind::Group, PROJECT, fixture.group), &group);
+    fixture.allow(RuleRecord { is_egress: true, ..examples::rule(RemoteRecord::Anybody) });
+    let protocol = Some(6);
+    let port = Some(80);
     let http =
         RuleRecord { protocol, first_port: port, last_port: port, ..examples::rule(RemoteRecord::Anybody) };
-    town.allow(http);
-    town.web = town.port("web-1", town.shop, "10.0.1.5");
-    town.other = town.port("web-2", town.shop, "10.0.1.6");
-    town.store = town.port("db-1", town.db, "10.0.2.5");
-    town
+    fixture.allow(http);
+    fixture.web_1 = fixture.port("web-1", fixture.shop, "10.0.1.5");
+    fixture.web_2 = fixture.port("web-2", fixture.shop, "10.0.1.6");
+    fixture.db_1 = fixture.port("db-1", fixture.db, "10.0.2.5");
+    fixture
 }
 
 impl Fixture {
     fn put<E: Entity>(&mut self, key: String, record: &E) {
-        let is_known = keys::project_of(&key) == PROJECT;
-        self.sight.take(&Record { key, value: encode(record).unwrap(), version: Version(1) }, is_known);
+        let is_visible = keys::project_of(&key) == PROJECT;
+        self.view
+            .add_record(&Record { key, value: encode(record).unwrap(), version: Version(1) }, is_visible);
     }
 
-    fn network(&mut self, project: &str, cidr: &str, record: NetworkRecord) -> Place {
-        let (network, subnet) = (Uuid::now_v7(), Uuid::now_v7());
-        let addresses = SubnetRecord { name: record.name.clone(), ..examples::subnet(network, cidr) };
+    fn network(&mut self, project: &str, cidr: &str, record: NetworkRecord) -> NetworkIds {
+        let network = Uuid::now_v7();
+        let subnet = Uuid::now_v7();
+        let subnet_record = SubnetRecord { name: record.name.clone(), ..examples::subnet(network, cidr) };
         self.put(keys::object(Kind::Network, project, network), &record);
-        self.put(keys::object(Kind::Subnet, project, subnet), &addresses);
+        self.put(keys::object(Kind::Subnet, project, subnet), &subnet_record);
         (network, subnet)
     }
 
     fn allow(&mut self, rule: RuleRecord) {
-        self.put(keys::page(PROJECT, self.group, Uuid::now_v7()), &examples::rules(rule));
+        self.put(keys::rule_page(PROJECT, self.group, Uuid::now_v7()), &examples::rule_page(rule));
     }
 
-    fn port(&mut self, name: &str, place: Place, address: &str) -> Uuid {
+    fn port(&mut self, name: &str, network_ids: NetworkIds, address: &str) -> Uuid {
         let groups = BTreeSet::from([self.group]);
-        let port = examples::port(place, ip(address), "host-1");
-        self.put_port(PROJECT, PortRecord { name: named(name), groups, ..port })
+        let port = examples::port(network_ids, ip(address), "host-1");
+        self.put_port(PROJECT, PortRecord { name: owned(name), groups, ..port })
     }
 
     fn put_port(&mut self, project: &str, port: PortRecord) -> Uuid {
@@ -116,53 +122,59 @@ impl Fixture {
         id
     }
 
-    /// A port that is a router's.
-    fn own_port(&mut self, place: Place, address: IpAddr) -> Uuid {
-        let port = PortRecord { binding: None, ..examples::port(place, address, "") };
-        self.put_port(PROJECT, PortRecord { device_owner: named("network:router_interface"), ..port })
+    /// Adds a router interface port.
+    fn router_port(&mut self, network_ids: NetworkIds, address: IpAddr) -> Uuid {
+        let port = PortRecord { binding: None, ..examples::port(network_ids, address, "") };
+        self.put_port(PROJECT, PortRecord { device_owner: owned("network:router_interface"), ..port })
     }
 
-    /// The router `edge`, with the gateways of these networks.
-    fn router(&mut self, places: &[(Place, &str)], change: impl FnOnce(&mut RouterRecord)) -> Uuid {
-        let mut ends = Vec::new();
-        for ((network, subnet), gateway) in places {
-            ends.push((*subnet, self.own_port((*network, *subnet), ip(gateway))));
+    /// Adds the router `edge`, with an interface at each given gateway address.
+    fn router(&mut self, networks: &[(NetworkIds, &str)], change: impl FnOnce(&mut RouterRecord)) -> Uuid {
+        let mut interfaces = Vec::new();
+        for ((network, subnet), gateway) in networks {
+            interfaces.push((*subnet, self.router_port((*network, *subnet), ip(gateway))));
         }
-        let mut router = RouterRecord { name: named("edge"), ..examples::router(&ends, None) };
+        let mut router = RouterRecord { name: owned("edge"), ..examples::router(&interfaces, None) };
         change(&mut router);
         let id = Uuid::now_v7();
         self.put(keys::object(Kind::Router, PROJECT, id), &router);
         id
     }
 
-    /// The router `edge` connects `shop` with `office`.
-    fn way_out(&mut self) -> Uuid {
-        let (network, address) = (self.office.0, ip("203.0.113.9"));
-        let port = self.own_port(self.office, address);
-        let outside = OutsideRecord { routed: [].into(), network, port, address, translates: true };
+    /// Adds the router `edge`, connecting `shop` to `office`.
+    fn add_gateway_router(&mut self) -> Uuid {
+        let network = self.office.0;
+        let address = ip("203.0.113.9");
+        let port = self.router_port(self.office, address);
+        let outside = ExternalGatewayRecord { routed: [].into(), network, port, address, translates: true };
         self.router(&[(self.shop, "10.0.1.1")], |router| router.outside = Some(outside))
     }
 
-    fn ask(&self, from: End, to: End, port: u16) -> Diagnosis {
-        let machines = MachineRecords::from([(named("host-1"), MachineRecord::default())]);
-        let sight = self.sight.clone().complete(machines);
-        sight.why(&Question { from, to, traffic: Traffic::Tcp(port) }).unwrap()
+    fn diagnose(&self, from: QueryEndpoint, to: QueryEndpoint, port: u16) -> Diagnosis {
+        let nodes = NodeStatuses::from([(owned("host-1"), NodeStatusRecord::default())]);
+        let view = self.view.clone().complete(nodes);
+        view.diagnose(&ReachabilityQuery { from, to, traffic: Traffic::Tcp(port) }).unwrap()
     }
 }
 
-/// That packets are stopped, why, and what changes it.
-fn assert_stopped(told: &Diagnosis, why: &str, remedy: &str) {
-    assert_eq!((told.outcome, told.remedy.join(" ").as_str()), (Outcome::Stopped, remedy), "{told:?}");
-    let (_, found) = told.message.split_once(": ").unwrap();
-    assert_eq!(found, why);
-    let last = told.steps.last().unwrap();
-    assert!(!last.passes && last.message == why, "{told:?}");
+/// Asserts that traffic is blocked, with the given reason and remedy.
+fn assert_stopped(diagnosis: &Diagnosis, reason: &str, remedy: &str) {
+    assert_eq!(
+        (diagnosis.outcome, diagnosis.remedy.join(" ").as_str()),
+        (Outcome::Stopped, remedy),
+        "{diagnosis:?}"
+    );
+    let (_, actual) = diagnosis.message.split_once(": ").unwrap();
+    assert_eq!(actual, reason);
+    let last = diagnosis.steps.last().unwrap();
+    assert!(!last.passes && last.message == reason, "{diagnosis:?}");
 }
 
 #[test]
-fn rules_decide_and_are_named() {
-    let town = town();
-    let reached = town.ask(End::Port(town.web), End::Port(town.other), 80);
+fn diagnosis_names_deciding_rules() {
+    let fixture = fixture();
+    let reached =
+        fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(fixture.web_2), 80);
     assert_eq!(
         (reached.outcome, reached.message.as_str()),
         (Outcome::Reached, "web-1 reaches web-2 with tcp:80")
@@ -171,145 +183,189 @@ fn rules_decide_and_are_named() {
     let rules: Vec<_> = reached.steps.iter().filter_map(|step| step.rule).collect();
     assert!(rules.len() == 2 && reached.steps.iter().all(|step| step.passes), "{reached:?}");
 
-    let refused = town.ask(End::Port(town.web), End::Port(town.other), 22);
-    let why = "no rule of security group web lets in tcp:22 from 10.0.1.5";
-    assert_stopped(&refused, why, "group allow web tcp:22 --from 10.0.1.5");
-    assert_eq!(refused.reason, "refused_in");
-    // Who is named by an address is the same port.
-    let same = town.ask(End::Address(ip("10.0.1.5")), End::Address(ip("10.0.1.6")), 22);
-    assert_eq!(same.remedy, refused.remedy);
+    let denied = fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(fixture.web_2), 22);
+    let reason = "no rule of security group web lets in tcp:22 from 10.0.1.5";
+    assert_stopped(&denied, reason, "group allow web tcp:22 --from 10.0.1.5");
+    assert_eq!(denied.reason, "refused_in");
+    // Naming the ports by address gives the same result.
+    let by_address =
+        fixture.diagnose(QueryEndpoint::Address(ip("10.0.1.5")), QueryEndpoint::Address(ip("10.0.1.6")), 22);
+    assert_eq!(by_address.remedy, denied.remedy);
 }
 
 #[test]
-fn packet_that_was_tried_is_told_of_by_each_machine() {
-    let mut town = town();
-    town.put(keys::host("host-2"), &HostRecord { links: None, address: ip("192.0.2.2") });
-    let (groups, port) = (BTreeSet::from([town.group]), examples::port(town.shop, ip("10.0.1.7"), "host-2"));
-    let far = town.put_port(PROJECT, PortRecord { name: named("far"), groups, ..port });
-    let sight = town.sight.clone().complete(MachineRecords::new());
+fn trace_reports_one_stage_per_node() {
+    let mut fixture = fixture();
+    fixture.put(keys::host("host-2"), &HostRecord { links: None, address: ip("192.0.2.2") });
+    let groups = BTreeSet::from([fixture.group]);
+    let port = examples::port(fixture.shop, ip("10.0.1.7"), "host-2");
+    let remote_port = fixture.put_port(PROJECT, PortRecord { name: owned("far"), groups, ..port });
+    let view = fixture.view.clone().complete(NodeStatuses::new());
     let traffic = Traffic::Tcp(80);
-    let question = Question { from: End::Port(town.web), to: End::Port(far), traffic };
-    let packet = sight.described(&question).unwrap();
-    assert_eq!((packet.machine.as_str(), packet.port, packet.frame.len()), ("host-1", town.web, 54));
+    let query = ReachabilityQuery {
+        from: QueryEndpoint::Port(fixture.web_1),
+        to: QueryEndpoint::Port(remote_port),
+        traffic,
+    };
+    let packet = view.trace_packet(&query).unwrap();
+    assert_eq!((packet.node.as_str(), packet.port, packet.frame.len()), ("host-1", fixture.web_1, 54));
 
     let ends = (ip("10.0.1.5"), ip("10.0.1.7"));
-    let trial = |decisions: &[Decision], fate| {
+    let test_run = |decisions: &[Decision], disposition| {
         let step =
             |decision: &Decision| prismnet_ebpf::Step { decision: *decision, network: 1, rule: None, ends };
-        TestRun { steps: decisions.iter().map(step).collect(), fate, frame: Vec::new() }
+        TestRun { steps: decisions.iter().map(step).collect(), fate: disposition, frame: Vec::new() }
     };
-    let out = trial(&[Decision::Sender, Decision::Receiver], Disposition::Carried);
-    let told = sight.tried(("host-1", Way::Sent(town.web)), &out, traffic);
-    assert_eq!(told.next, Some(Next { machine: named("host-2"), from: ip("192.0.2.1"), vni: 1 }));
-    assert_eq!(told.steps.last().unwrap().message, "host-1 sends it to host-2");
-    let refused = trial(&[Decision::Receiver], Disposition::Dropped(Reason::RefusedIn));
-    let told = sight.tried(("host-2", Way::Received(ip("192.0.2.1"), 1)), &refused, Traffic::Tcp(22));
-    let last = told.steps.last().unwrap();
-    assert_eq!((told.reason, last.passes), ("refused_in", false));
+    let forwarded = test_run(&[Decision::Sender, Decision::Receiver], Disposition::Carried);
+    let stage = view.describe_test_run(("host-1", PacketOrigin::Sent(fixture.web_1)), &forwarded, traffic);
+    assert_eq!(stage.next, Some(TunnelHop { node: owned("host-2"), from: ip("192.0.2.1"), vni: 1 }));
+    assert_eq!(stage.steps.last().unwrap().message, "host-1 sends it to host-2");
+    let denied = test_run(&[Decision::Receiver], Disposition::Dropped(Reason::RefusedIn));
+    let stage = view.describe_test_run(
+        ("host-2", PacketOrigin::Received(ip("192.0.2.1"), 1)),
+        &denied,
+        Traffic::Tcp(22),
+    );
+    let last = stage.steps.last().unwrap();
+    assert_eq!((stage.reason, last.passes), ("refused_in", false));
     assert_eq!(last.message, "no rule of security group web lets in tcp:22 from 10.0.1.5");
 }
 
 #[test]
-fn missing_connection_is_named_with_the_command_that_makes_it() {
-    let mut town = town();
-    let ask = |town: &Fixture| town.ask(End::Port(town.web), End::Port(town.store), 80);
-    let why = "no router connects network shop with network db";
-    assert_stopped(&ask(&town), why, "router create NAME --subnet shop --subnet db");
-    let by_address = town.ask(End::Port(town.web), End::Address(ip("10.0.2.5")), 80);
-    assert_stopped(&by_address, why, "router create NAME --subnet shop --subnet db");
-    let router = town.router(&[(town.shop, "10.0.1.1")], |_| {});
-    assert_stopped(&ask(&town), why, "router connect edge db");
-    town.sight.wanted.remove(&keys::object(Kind::Router, PROJECT, router));
-    let both = [(town.shop, "10.0.1.1"), (town.db, "10.0.2.1")];
-    let router = town.router(&both, |router| router.is_enabled = false);
-    let why = "router edge, which connects networks shop and db, is disabled";
-    assert_stopped(&ask(&town), why, "router update edge --state on");
-    town.sight.wanted.remove(&keys::object(Kind::Router, PROJECT, router));
-    town.router(&both, |_| {});
-    assert_eq!(ask(&town).outcome, Outcome::Reached);
+fn missing_router_is_reported_with_remedy() {
+    let mut fixture = fixture();
+    let diagnose = |fixture: &Fixture| {
+        fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(fixture.db_1), 80)
+    };
+    let reason = "no router connects network shop with network db";
+    assert_stopped(&diagnose(&fixture), reason, "router create NAME --subnet shop --subnet db");
+    let by_address =
+        fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Address(ip("10.0.2.5")), 80);
+    assert_stopped(&by_address, reason, "router create NAME --subnet shop --subnet db");
+    let router = fixture.router(&[(fixture.shop, "10.0.1.1")], |_| {});
+    assert_stopped(&diagnose(&fixture), reason, "router connect edge db");
+    fixture.view.desired.remove(&keys::object(Kind::Router, PROJECT, router));
+    let both_networks = [(fixture.shop, "10.0.1.1"), (fixture.db, "10.0.2.1")];
+    let router = fixture.router(&both_networks, |router| router.is_enabled = false);
+    let reason = "router edge, which connects networks shop and db, is disabled";
+    assert_stopped(&diagnose(&fixture), reason, "router update edge --state on");
+    fixture.view.desired.remove(&keys::object(Kind::Router, PROJECT, router));
+    fixture.router(&both_networks, |_| {});
+    assert_eq!(diagnose(&fixture).outcome, Outcome::Reached);
 }
 
 #[test]
-fn port_that_does_not_work_is_why() {
-    let mut town = town();
-    let place = town.shop;
-    let plugged = |name: &str, machine: &str| PortRecord {
-        name: named(name),
-        ..examples::port(place, ip("10.0.1.7"), machine)
+fn inactive_port_is_reported_as_blocker() {
+    let mut fixture = fixture();
+    let network_ids = fixture.shop;
+    let attached = |name: &str, node: &str| PortRecord {
+        name: owned(name),
+        ..examples::port(network_ids, ip("10.0.1.7"), node)
     };
-    let idle = town.put_port(PROJECT, PortRecord { binding: None, ..plugged("idle", "host-1") });
-    let disabled = town.put_port(PROJECT, PortRecord { is_enabled: false, ..plugged("off", "host-1") });
-    let lost = town.put_port(PROJECT, plugged("lost", "host-9"));
-    for (port, why, remedy) in [
+    let idle = fixture.put_port(PROJECT, PortRecord { binding: None, ..attached("idle", "host-1") });
+    let disabled = fixture.put_port(PROJECT, PortRecord { is_enabled: false, ..attached("off", "host-1") });
+    let lost = fixture.put_port(PROJECT, attached("lost", "host-9"));
+    for (port, reason, remedy) in [
         (idle, "port idle is not plugged in", "plug idle --namespace NAMESPACE"),
         (disabled, "port off is disabled", "port update off --state on"),
         (lost, "port lost is plugged in on host-9, and that node is down", "port show lost"),
     ] {
-        assert_stopped(&town.ask(End::Port(town.web), End::Port(port), 80), why, remedy);
-        assert_stopped(&town.ask(End::Port(port), End::Port(town.web), 80), why, remedy);
+        assert_stopped(
+            &fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Port(port), 80),
+            reason,
+            remedy,
+        );
+        assert_stopped(
+            &fixture.diagnose(QueryEndpoint::Port(port), QueryEndpoint::Port(fixture.web_1), 80),
+            reason,
+            remedy,
+        );
     }
-    let nobody = town.ask(End::Port(town.web), End::Address(ip("10.0.1.99")), 80);
-    assert_stopped(&nobody, "no port in network shop has the address 10.0.1.99", "port list shop");
+    let unassigned =
+        fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Address(ip("10.0.1.99")), 80);
+    assert_stopped(&unassigned, "no port in network shop has the address 10.0.1.99", "port list shop");
 }
 
 #[test]
-fn nobody_finds_out_who_of_another_project_is_there() {
-    let mut town = town();
-    let shared = NetworkRecord { name: named("tools"), is_shared: true, ..examples::network(4) };
-    let tools = town.network(OTHERS, "10.4.0.0/24", shared);
-    let own = town.port("guest", tools, "10.4.0.5");
-    let ask = |town: &Fixture| town.ask(End::Port(own), End::Address(ip("10.4.0.6")), 80);
-    let nobody = ask(&town);
-    assert_eq!(nobody.outcome, Outcome::Beyond, "{nobody:?}");
-    let stranger = town.put_port(OTHERS, examples::port(tools, ip("10.4.0.6"), "host-1"));
-    assert_eq!(ask(&town), nobody);
-    town.put_port(OTHERS, PortRecord { binding: None, ..examples::port(tools, ip("10.4.0.6"), "host-1") });
-    assert_eq!(ask(&town), nobody);
-    assert!(town.sight.wanted.port(stranger).is_none());
+fn diagnosis_does_not_reveal_other_projects_ports() {
+    let mut fixture = fixture();
+    let shared = NetworkRecord { name: owned("tools"), is_shared: true, ..examples::network(4) };
+    let tools = fixture.network(OTHER_PROJECT, "10.4.0.0/24", shared);
+    let own_port = fixture.port("guest", tools, "10.4.0.5");
+    let diagnose = |fixture: &Fixture| {
+        fixture.diagnose(QueryEndpoint::Port(own_port), QueryEndpoint::Address(ip("10.4.0.6")), 80)
+    };
+    let baseline = diagnose(&fixture);
+    assert_eq!(baseline.outcome, Outcome::Beyond, "{baseline:?}");
+    let hidden_port = fixture.put_port(OTHER_PROJECT, examples::port(tools, ip("10.4.0.6"), "host-1"));
+    assert_eq!(diagnose(&fixture), baseline);
+    fixture.put_port(
+        OTHER_PROJECT,
+        PortRecord { binding: None, ..examples::port(tools, ip("10.4.0.6"), "host-1") },
+    );
+    assert_eq!(diagnose(&fixture), baseline);
+    assert!(fixture.view.desired.port(hidden_port).is_none());
 }
 
 #[test]
-fn outside_is_reached_by_a_router_and_reaches_floating_ips() {
-    let mut town = town();
-    let world = End::Address(ip("198.51.100.7"));
-    let out = |town: &Fixture| town.ask(End::Port(town.web), world, 443);
-    let why = "no router leads from network shop to 198.51.100.7";
-    assert_stopped(&out(&town), why, "router create NAME --subnet shop --external office");
-    let router = town.way_out();
-    let gone = out(&town);
-    assert!(gone.outcome == Outcome::Beyond && gone.message.contains("from 203.0.113.9"), "{gone:?}");
+fn egress_needs_router_and_ingress_needs_floating_ip() {
+    let mut fixture = fixture();
+    let internet = QueryEndpoint::Address(ip("198.51.100.7"));
+    let diagnose_outbound =
+        |fixture: &Fixture| fixture.diagnose(QueryEndpoint::Port(fixture.web_1), internet, 443);
+    let reason = "no router leads from network shop to 198.51.100.7";
+    assert_stopped(
+        &diagnose_outbound(&fixture),
+        reason,
+        "router create NAME --subnet shop --external office",
+    );
+    let router = fixture.add_gateway_router();
+    let outbound = diagnose_outbound(&fixture);
+    assert!(
+        outbound.outcome == Outcome::Beyond && outbound.message.contains("from 203.0.113.9"),
+        "{outbound:?}"
+    );
 
-    let into = |town: &Fixture, to, port| town.ask(world, to, port);
-    let web = End::Port(town.web);
-    assert_stopped(&into(&town, web, 80), "port web-1 has no floating IP", "floating-ip create --port web-1");
+    let diagnose_inbound = |fixture: &Fixture, to, port| fixture.diagnose(internet, to, port);
+    let web = QueryEndpoint::Port(fixture.web_1);
+    assert_stopped(
+        &diagnose_inbound(&fixture, web, 80),
+        "port web-1 has no floating IP",
+        "floating-ip create --port web-1",
+    );
     let address = ip("203.0.113.10");
-    let target = Some(TargetRecord { port: town.web, address: ip("10.0.1.5"), router });
-    let floating = FloatingIpRecord {
+    let target = Some(TargetRecord { port: fixture.web_1, address: ip("10.0.1.5"), router });
+    let floating_ip = FloatingIpRecord {
         dns_name: String::new(),
-        network: town.office.0,
-        holder: town.own_port(town.office, address),
+        network: fixture.office.0,
+        holder: fixture.router_port(fixture.office, address),
         address,
         target,
         description: String::new(),
         stamp: Default::default(),
         notes: Default::default(),
     };
-    town.put(keys::object(Kind::FloatingIp, PROJECT, Uuid::now_v7()), &floating);
-    for to in [web, End::Address(address)] {
-        assert_eq!(into(&town, to, 80).outcome, Outcome::Reached);
-        let why = "no rule of security group web lets in tcp:22 from 198.51.100.7";
-        assert_stopped(&into(&town, to, 22), why, "group allow web tcp:22 --from 198.51.100.7");
+    fixture.put(keys::object(Kind::FloatingIp, PROJECT, Uuid::now_v7()), &floating_ip);
+    for to in [web, QueryEndpoint::Address(address)] {
+        assert_eq!(diagnose_inbound(&fixture, to, 80).outcome, Outcome::Reached);
+        let reason = "no rule of security group web lets in tcp:22 from 198.51.100.7";
+        assert_stopped(
+            &diagnose_inbound(&fixture, to, 22),
+            reason,
+            "group allow web tcp:22 --from 198.51.100.7",
+        );
     }
 }
 
 #[test]
-fn answers_that_do_not_come_back_are_told_of() {
-    let mut town = town();
-    let both = [(town.shop, "10.0.1.1"), (town.db, "10.0.2.1")];
+fn blocked_reply_is_reported_as_one_way() {
+    let mut fixture = fixture();
+    let both_networks = [(fixture.shop, "10.0.1.1"), (fixture.db, "10.0.2.1")];
     let route = RouteRecord { destination: "172.16.0.0/16".parse().unwrap(), next_hop: ip("10.0.2.5") };
-    town.router(&both, |router| router.routes = vec![route]);
-    let told = town.ask(End::Port(town.web), End::Address(ip("172.16.0.9")), 80);
-    assert_eq!(told.outcome, Outcome::OneWay, "{told:?}");
-    assert!(told.message.ends_with("answers do not come back: port db-1 may not send from 172.16.0.9"));
-    assert_eq!(told.remedy.join(" "), "port update db-1 --allow-address 172.16.0.9");
+    fixture.router(&both_networks, |router| router.routes = vec![route]);
+    let diagnosis =
+        fixture.diagnose(QueryEndpoint::Port(fixture.web_1), QueryEndpoint::Address(ip("172.16.0.9")), 80);
+    assert_eq!(diagnosis.outcome, Outcome::OneWay, "{diagnosis:?}");
+    assert!(diagnosis.message.ends_with("answers do not come back: port db-1 may not send from 172.16.0.9"));
+    assert_eq!(diagnosis.remedy.join(" "), "port update db-1 --allow-address 172.16.0.9");
 }

@@ -1,6 +1,6 @@
 //! Describes the eBPF program's trace of a packet.
 //!
-//! What is said here was decided by the program, and not by the networks that [`TenantView`] knows. These have only the names.
+//! All decisions come from the program. [`TenantView`] only supplies the names of resources.
 
 use std::net::IpAddr;
 
@@ -9,69 +9,69 @@ use prismnet_fabric::{Mac, Reason, Vni, rows::RuleNumber};
 use uuid::Uuid;
 
 use super::{
-    End, Question, Step,
-    probe::{CLIENT_PORT, HOPS, Traffic},
-    report::{name, passed},
+    QueryEndpoint, ReachabilityQuery, Step,
+    probe::{CLIENT_PORT, HOP_LIMIT, Traffic},
+    report::{passing_step, reason_label},
     view::TenantView,
 };
-use crate::{editor::EditError, metadata::records::PortRecord, reconciler::Way, spec::Invalid};
+use crate::{editor::EditError, metadata::records::PortRecord, reconciler::PacketOrigin, spec::Invalid};
 
-/// A packet that a port could send, and where it is plugged in.
+/// A test frame, with the sending port and its node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Described {
-    pub(crate) machine: String,
+pub(crate) struct TracePacket {
+    pub(crate) node: String,
     pub(crate) port: Uuid,
     pub(crate) frame: Vec<u8>,
 }
 
-/// What a machine does with a packet.
+/// The trace of a packet on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stage {
+pub(crate) struct NodeTrace {
     pub(crate) steps: Vec<Step>,
-    /// Why it is dropped, as metrics have it; empty: it is not.
+    /// The drop reason, as a metric label. Empty if the packet is not dropped.
     pub(crate) reason: &'static str,
-    pub(crate) next: Option<Next>,
+    pub(crate) next: Option<TunnelHop>,
 }
 
-/// The machine that gets a packet, from whom, and for which network.
+/// The node that a packet is tunnelled to, with the tunnel's source address and VNI.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Next {
-    pub(crate) machine: String,
+pub(crate) struct TunnelHop {
+    pub(crate) node: String,
     pub(crate) from: IpAddr,
     pub(crate) vni: Vni,
 }
 
 impl TenantView {
-    /// The packet that a question is about.
-    ///
-    /// # Errors
-    /// When nobody in the networks can send it.
-    pub(crate) fn described(&self, question: &Question) -> Result<Described, EditError> {
-        let Question { from, to, traffic } = *question;
-        let (id, own) = match from {
-            End::Port(id) => (id, None),
-            End::Host => return Err(Invalid::new("from", "host", "a port").into()),
-            End::Address(address) => {
+    /// Builds the test packet for a query. Fails if no attached port can send it.
+    pub(crate) fn trace_packet(&self, query: &ReachabilityQuery) -> Result<TracePacket, EditError> {
+        let ReachabilityQuery { from, to, traffic } = *query;
+        let (id, source_address) = match from {
+            QueryEndpoint::Port(id) => (id, None),
+            QueryEndpoint::Host => return Err(Invalid::new("from", "host", "a port").into()),
+            QueryEndpoint::Address(address) => {
                 let accepted = "a port: packets from outside cannot be traced";
-                let holder = self.holder(address, None)?;
-                let (id, own) = holder.ok_or_else(|| Invalid::new("from", address, accepted))?;
-                (id, Some(own))
+                let holder = self.find_port_by_address(address, None)?;
+                let (id, source_address) = holder.ok_or_else(|| Invalid::new("from", address, accepted))?;
+                (id, Some(source_address))
             }
         };
-        let port = self.found(id)?;
+        let port = self.require_port(id)?;
         let targets = match to {
-            End::Port(id) => self.targets(id)?,
-            End::Host => self.node_of(id).into_iter().collect(),
-            End::Address(address) => vec![address],
+            QueryEndpoint::Port(id) => self.target_addresses(id)?,
+            QueryEndpoint::Host => self.node_address(id).into_iter().collect(),
+            QueryEndpoint::Address(address) => vec![address],
         };
-        let ends = targets.into_iter().find_map(|to| {
-            let mut addresses = port.addresses.iter().map(|own| own.address);
-            let is_like = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
-            let from = own.map_or_else(|| addresses.find(is_like), |own| Some(own).filter(is_like))?;
+        let endpoints = targets.into_iter().find_map(|to| {
+            let mut addresses = port.addresses.iter().map(|fixed| fixed.address);
+            let is_same_family = |address: &IpAddr| address.is_ipv4() == to.is_ipv4();
+            let from = source_address.map_or_else(
+                || addresses.find(is_same_family),
+                |source_address| Some(source_address).filter(is_same_family),
+            )?;
             Some((from, to))
         });
         let name = self.port_name(id);
-        let ends = ends.ok_or_else(|| {
+        let endpoints = endpoints.ok_or_else(|| {
             Invalid::new(
                 "to",
                 "no address of the sender's family",
@@ -80,56 +80,70 @@ impl TenantView {
         })?;
         let binding = port.binding.as_ref();
         let binding = binding.ok_or_else(|| Invalid::new("from", name, "a port that is plugged in"))?;
-        Ok(Described { machine: binding.machine.clone(), port: id, frame: frame(port.mac, ends, traffic) })
+        Ok(TracePacket {
+            node: binding.machine.clone(),
+            port: id,
+            frame: build_frame(port.mac, endpoints, traffic),
+        })
     }
 
-    /// What a machine has done with a packet that has come by some way.
-    pub(crate) fn tried(&self, (machine, way): (&str, Way), trial: &TestRun, traffic: Traffic) -> Stage {
-        let arrival = trial.steps.iter().find(|step| step.decision == Decision::Receiver);
-        let receiver = arrival.and_then(|step| self.at(step.network, step.ends.1));
-        let sender = match way {
-            Way::Sent(port) => Some(port),
-            Way::Received(..) => None,
+    /// Describes the result of running a test packet on a node.
+    pub(crate) fn describe_test_run(
+        &self,
+        (node, origin): (&str, PacketOrigin),
+        test_run: &TestRun,
+        traffic: Traffic,
+    ) -> NodeTrace {
+        let arrival = test_run.steps.iter().find(|step| step.decision == Decision::Receiver);
+        let receiver = arrival.and_then(|step| self.port_with_address(step.network, step.ends.1));
+        let sender = match origin {
+            PacketOrigin::Sent(port) => Some(port),
+            PacketOrigin::Received(..) => None,
         };
         let mut steps = Vec::new();
-        for step in &trial.steps {
+        for step in &test_run.steps {
             let (from, to) = step.ends;
-            let rule = step.rule.and_then(|number| self.rule(number));
+            let rule = step.rule.and_then(|number| self.rule_id(number));
             steps.extend(match step.decision {
                 Decision::Sender => sender.map(|id| {
-                    passed(
+                    passing_step(
                         format!("port {} sends {traffic} from {from}, as it may", self.port_name(id)),
                         None,
                     )
                 }),
-                Decision::Receiver => Some(passed(self.arrival(step.network, (from, to), receiver), None)),
-                Decision::KnownFlow => Some(passed("it belongs to an established flow".to_owned(), None)),
-                Decision::LetOut => sender.and_then(|id| self.let_pass(id, rule, "out")),
-                Decision::LetIn => receiver.and_then(|(id, _)| self.let_pass(id, rule, "in")),
+                Decision::Receiver => {
+                    Some(passing_step(self.describe_arrival(step.network, (from, to), receiver), None))
+                }
+                Decision::KnownFlow => {
+                    Some(passing_step("it belongs to an established flow".to_owned(), None))
+                }
+                Decision::LetOut => sender.and_then(|id| self.allow_step(id, rule, "out")),
+                Decision::LetIn => receiver.and_then(|(id, _)| self.allow_step(id, rule, "in")),
             });
         }
-        let ends = arrival.map(|step| step.ends);
+        let endpoints = arrival.map(|step| step.ends);
         let mut next = None;
-        let refused = |id: Option<Uuid>, is_sent, other: Option<IpAddr>| {
-            id.zip(other).map(|(id, other)| self.refused(id, is_sent, other, traffic).why)
+        let denial_reason = |id: Option<Uuid>, is_egress, peer: Option<IpAddr>| {
+            id.zip(peer).map(|(id, peer)| self.security_group_blocker(id, is_egress, peer, traffic).reason)
         };
-        let (passes, message) = match trial.fate {
+        let (passes, message) = match test_run.fate {
             Disposition::Dropped(reason) => {
-                let why = match reason {
+                let explanation = match reason {
                     Reason::RefusedOut => {
                         let outside = sender.zip(arrival).filter(|_| receiver.is_none());
-                        let closed = outside
-                            .and_then(|(id, step)| self.closed(id, step.network, step.ends.1, traffic));
-                        closed
-                            .map(|blocker| blocker.why)
-                            .or_else(|| refused(sender, true, ends.map(|(_, to)| to)))
+                        let access_blocker = outside.and_then(|(id, step)| {
+                            self.access_blocker(id, step.network, step.ends.1, traffic)
+                        });
+                        access_blocker
+                            .map(|blocker| blocker.reason)
+                            .or_else(|| denial_reason(sender, true, endpoints.map(|(_, to)| to)))
                     }
                     Reason::RefusedIn => {
-                        refused(receiver.map(|(id, _)| id), false, ends.map(|(from, _)| from))
+                        denial_reason(receiver.map(|(id, _)| id), false, endpoints.map(|(from, _)| from))
                     }
                     _ => None,
                 };
-                (false, why.unwrap_or_else(|| format!("{machine} drops it ({})", name(reason))))
+                (false, explanation.unwrap_or_else(|| format!("{node} drops it ({})", reason_label(reason))))
             }
             Disposition::Ignored => (false, "it is ignored".to_owned()),
             Disposition::Answered => (true, "the network itself answers".to_owned()),
@@ -141,26 +155,26 @@ impl TenantView {
             }
             Disposition::Carried => {
                 let binding = receiver.and_then(|(_, port)| port.binding.as_ref());
-                let from = self.wanted.hosts.get(machine).copied();
-                next = binding.zip(from).zip(arrival).map(|((binding, from), step)| Next {
-                    machine: binding.machine.clone(),
+                let from = self.desired.hosts.get(node).copied();
+                next = binding.zip(from).zip(arrival).map(|((binding, from), step)| TunnelHop {
+                    node: binding.machine.clone(),
                     from,
                     vni: step.network,
                 });
-                let to = next.as_ref().map_or("a node that has no such port", |next| next.machine.as_str());
-                (next.is_some(), format!("{machine} sends it to {to}"))
+                let to = next.as_ref().map_or("a node that has no such port", |next| next.node.as_str());
+                (next.is_some(), format!("{node} sends it to {to}"))
             }
         };
         steps.push(Step { passes, message, rule: None });
-        let reason = match trial.fate {
-            Disposition::Dropped(reason) => name(reason),
+        let reason = match test_run.fate {
+            Disposition::Dropped(reason) => reason_label(reason),
             _ => "",
         };
-        Stage { steps, reason, next }
+        NodeTrace { steps, reason, next }
     }
 
-    /// Where a packet arrives, and from whom it seems to come there.
-    fn arrival(
+    /// Describes a packet's destination and the source address that the receiver sees.
+    fn describe_arrival(
         &self,
         vni: Vni,
         (from, to): (IpAddr, IpAddr),
@@ -176,22 +190,22 @@ impl TenantView {
     }
 
     /// The port that has an address in a network.
-    fn at(&self, vni: Vni, address: IpAddr) -> Option<(Uuid, &PortRecord)> {
+    fn port_with_address(&self, vni: Vni, address: IpAddr) -> Option<(Uuid, &PortRecord)> {
         let (network, _) = self.network(vni)?;
-        let mut ports = self.wanted.ports.get(&network)?.iter();
-        let has = |port: &PortRecord| port.addresses.iter().any(|own| own.address == address);
-        ports.find(|(_, port)| has(port)).map(|(id, port)| (*id, &**port))
+        let mut ports = self.desired.ports.get(&network)?.iter();
+        let has_address = |port: &PortRecord| port.addresses.iter().any(|fixed| fixed.address == address);
+        ports.find(|(_, port)| has_address(port)).map(|(id, port)| (*id, &**port))
     }
 
-    fn rule(&self, number: RuleNumber) -> Option<Uuid> {
-        let records = self.wanted.rules.values().flat_map(|records| records.values());
-        let mut rules = records.flat_map(|some| some.rules.keys());
+    fn rule_id(&self, number: RuleNumber) -> Option<Uuid> {
+        let records = self.desired.rules.values().flat_map(|records| records.values());
+        let mut rules = records.flat_map(|page| page.rules.keys());
         rules.find(|id| id.as_u64_pair().1 == number).copied()
     }
 }
 
-/// What a port sends. Without checksums, as nobody gets it.
-fn frame(mac: Mac, (from, to): (IpAddr, IpAddr), traffic: Traffic) -> Vec<u8> {
+/// Builds a test frame. It needs no checksums because it is never delivered.
+fn build_frame(mac: Mac, (from, to): (IpAddr, IpAddr), traffic: Traffic) -> Vec<u8> {
     let ports = |to: u16| [CLIENT_PORT.to_be_bytes(), to.to_be_bytes()].concat();
     let (protocol, body) = match traffic {
         // A SYN without options.
@@ -201,22 +215,22 @@ fn frame(mac: Mac, (from, to): (IpAddr, IpAddr), traffic: Traffic) -> Vec<u8> {
         Traffic::Ping if from.is_ipv6() => (58, vec![128, 0, 0, 0, 0, 1, 0, 1]),
         Traffic::Ping => (1, vec![8, 0, 0, 0, 0, 1, 0, 1]),
     };
-    // Of a few bytes.
-    let bytes = |count: usize| u16::try_from(count).unwrap_or_default().to_be_bytes();
-    let (kind, head) = match (from, to) {
+    // The lengths are small, so the conversion cannot fail.
+    let length_field = |count: usize| u16::try_from(count).unwrap_or_default().to_be_bytes();
+    let (ether_type, header) = match (from, to) {
         (IpAddr::V4(from), IpAddr::V4(to)) => {
-            let rest = [0, 0, 0, 0, HOPS, protocol, 0, 0];
-            let head = [&[0x45, 0][..], &bytes(20 + body.len()), &rest].concat();
-            ([8, 0], [&head[..], &from.octets(), &to.octets()].concat())
+            let rest = [0, 0, 0, 0, HOP_LIMIT, protocol, 0, 0];
+            let header = [&[0x45, 0][..], &length_field(20 + body.len()), &rest].concat();
+            ([8, 0], [&header[..], &from.octets(), &to.octets()].concat())
         }
         _ => {
             let octets = |address: IpAddr| match address {
                 IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
                 IpAddr::V6(address) => address.octets(),
             };
-            let head = [&[6 << 4, 0, 0, 0][..], &bytes(body.len()), &[protocol, HOPS]].concat();
-            ([0x86, 0xdd], [&head[..], &octets(from), &octets(to)].concat())
+            let header = [&[6 << 4, 0, 0, 0][..], &length_field(body.len()), &[protocol, HOP_LIMIT]].concat();
+            ([0x86, 0xdd], [&header[..], &octets(from), &octets(to)].concat())
         }
     };
-    [&Mac::NETWORK.0[..], &mac.0, &kind, &head, &body].concat()
+    [&Mac::NETWORK.0[..], &mac.0, &ether_type, &header, &body].concat()
 }

@@ -1,7 +1,8 @@
 //! The networks that a caller may see.
 //!
-//! Whoever belongs to another project is not in here, nor are their rules. So nothing that is said can depend on them. What packets of the caller's
-//! own pass is here whoever made it: networks, routers, and the addresses at which these answer.
+//! The view omits other projects' guest ports and rules, so a diagnosis cannot leak them. It includes the
+//! infrastructure that the caller's packets traverse, regardless of owner: networks, routers and their
+//! addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,40 +18,40 @@ use uuid::Uuid;
 use crate::{
     desired_state::DesiredState,
     metadata::{
-        keys::{self, Place},
+        keys::{self, RecordKey},
         owners,
         records::{GroupRecord, NetworkRecord, PortRecord},
     },
     plan::{Plan, Site, Topology},
-    status::MachineRecords,
+    status::NodeStatuses,
 };
 
-/// What a caller may know, as one revision has it.
+/// The resources visible to a caller at one store revision.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TenantView {
-    /// The one that the question is about.
+    /// The project that the query is about.
     project: String,
-    /// The caller may know of all projects.
+    /// The caller may see all projects.
     sees_all: bool,
-    pub(super) wanted: DesiredState,
+    pub(super) desired: DesiredState,
     pub(super) fabric: Fabric,
     pub(super) topologies: BTreeMap<Uuid, Arc<Topology>>,
-    pub(super) machines: MachineRecords,
-    /// What the security groups are called.
+    pub(super) nodes: NodeStatuses,
+    /// Security group names by ID.
     pub(super) groups: BTreeMap<Uuid, String>,
     /// The ports of the project.
-    own: BTreeSet<Uuid>,
-    /// Networks and routers of projects that the caller does not know.
-    strange: BTreeSet<Uuid>,
+    project_ports: BTreeSet<Uuid>,
+    /// Networks and routers of projects that are hidden from the caller.
+    foreign: BTreeSet<Uuid>,
 }
 
-/// What somebody is called: their id, if they have no name.
-pub(super) fn called(name: &str, id: Uuid) -> String {
+/// Returns a resource's name, or its ID if it has none.
+pub(super) fn name_or_id(name: &str, id: Uuid) -> String {
     if name.is_empty() { id.to_string() } else { name.to_owned() }
 }
 
-/// Whether a port is a router's, or there for a floating IP. It is nobody's then.
-pub(super) fn is_of_networks(port: &PortRecord) -> bool {
+/// Whether a port belongs to a router or a floating IP rather than to a guest.
+pub(super) fn is_system_port(port: &PortRecord) -> bool {
     owners::ALL.contains(&port.device_owner.as_str())
 }
 
@@ -59,76 +60,78 @@ impl TenantView {
         Self { project, sees_all, ..Self::default() }
     }
 
-    /// Takes over a record. `is_known`: the caller may know of its project.
-    pub(crate) fn take(&mut self, found: &Record, is_known: bool) {
-        let Some(place) = keys::place(&found.key) else { return };
-        let is_needed = match place {
-            Place::Access
-            | Place::Balancers(_)
-            | Place::Host(_)
-            | Place::Subnet(_)
-            | Place::FloatingIp(_) => true,
-            Place::Network(id) | Place::Router(id) => {
-                if !is_known {
-                    self.strange.insert(id);
+    /// Adds a record if the view needs it. `is_visible` is true if the caller may see the record's project.
+    pub(crate) fn add_record(&mut self, record: &Record, is_visible: bool) {
+        let Some(key) = keys::parse_record_key(&record.key) else { return };
+        let is_needed = match key {
+            RecordKey::Access
+            | RecordKey::Balancers(_)
+            | RecordKey::Host(_)
+            | RecordKey::Subnet(_)
+            | RecordKey::FloatingIp(_) => true,
+            RecordKey::Network(id) | RecordKey::Router(id) => {
+                if !is_visible {
+                    self.foreign.insert(id);
                 }
                 true
             }
-            Place::Port(id) => {
-                if keys::project_of(&found.key) == self.project {
-                    self.own.insert(id);
+            RecordKey::Port(id) => {
+                if keys::project_of(&record.key) == self.project {
+                    self.project_ports.insert(id);
                 }
-                is_known || found.decode().is_ok_and(|port: PortRecord| is_of_networks(&port))
+                is_visible || record.decode().is_ok_and(|port: PortRecord| is_system_port(&port))
             }
-            Place::Group(id) if is_known => {
-                let name = found.decode().map(|group: GroupRecord| group.name);
-                self.groups.insert(id, called(&name.unwrap_or_default(), id));
+            RecordKey::Group(id) if is_visible => {
+                let name = record.decode().map(|group: GroupRecord| group.name);
+                self.groups.insert(id, name_or_id(&name.unwrap_or_default(), id));
                 true
             }
-            Place::Group(_) | Place::Budgets(_) => false,
-            Place::Rules(..) | Place::AddressGroup(_) => is_known,
+            RecordKey::Group(_) | RecordKey::Budgets(_) => false,
+            RecordKey::Rules(..) | RecordKey::AddressGroup(_) => is_visible,
         };
         if is_needed {
-            self.wanted.put(&found.key, &found.value);
+            self.desired.put(&record.key, &record.value);
         }
     }
 
-    /// Makes networks of the records, once all are here. `machines` are those that live.
-    pub(crate) fn complete(self, machines: MachineRecords) -> Self {
-        let nowhere = Site::new(String::new(), Ipv4Addr::UNSPECIFIED.into());
-        let plan = Plan::new(nowhere).next(&self.wanted);
-        Self { topologies: plan.topologies().clone(), fabric: plan.fabric, machines, ..self }
+    /// Builds the fabric after all records have been added. `nodes` holds the status of the live nodes.
+    pub(crate) fn complete(self, nodes: NodeStatuses) -> Self {
+        let dummy_site = Site::new(String::new(), Ipv4Addr::UNSPECIFIED.into());
+        let plan = Plan::new(dummy_site).next(&self.desired);
+        Self { topologies: plan.topologies().clone(), fabric: plan.fabric, nodes, ..self }
     }
 
     pub(super) fn network(&self, vni: Vni) -> Option<(Uuid, &Arc<NetworkRecord>)> {
-        let mut networks = self.wanted.networks.iter();
+        let mut networks = self.desired.networks.iter();
         networks.find(|(_, record)| record.vni == vni).map(|(id, record)| (*id, record))
     }
 
-    /// What a network is called, if that is for the caller to know.
+    /// Returns a network's name, or a generic description if the caller may not see it.
     pub(super) fn network_name(&self, id: Uuid) -> String {
-        let known = self.wanted.networks.get(&id).filter(|network| self.is_own(id) || network.is_open());
-        known.map_or_else(|| "of another project".to_owned(), |network| called(&network.name, id))
+        let visible =
+            self.desired.networks.get(&id).filter(|network| self.is_visible(id) || network.is_open());
+        visible.map_or_else(|| "of another project".to_owned(), |network| name_or_id(&network.name, id))
     }
 
-    /// Whether a network or a router is of a project that the caller knows.
-    pub(super) fn is_own(&self, id: Uuid) -> bool {
-        !self.strange.contains(&id)
+    /// Whether a network or router belongs to a project that the caller may see.
+    pub(super) fn is_visible(&self, id: Uuid) -> bool {
+        !self.foreign.contains(&id)
     }
 
-    /// Whether somebody may be in a network whom the caller does not know.
-    pub(super) fn has_strangers(&self, id: Uuid, network: &NetworkRecord) -> bool {
-        !self.sees_all && (!self.is_own(id) || network.is_open())
+    /// Whether a network may contain ports that are hidden from the caller.
+    pub(super) fn may_have_hidden_ports(&self, id: Uuid, network: &NetworkRecord) -> bool {
+        !self.sees_all && (!self.is_visible(id) || network.is_open())
     }
 
-    /// The ports of the project that have an address, which may be a floating IP, and the address that they have themselves.
-    pub(super) fn holders(&self, address: IpAddr) -> Vec<(Uuid, IpAddr)> {
-        let ports = self.own.iter().filter_map(|id| Some((*id, self.wanted.port(*id)?)));
-        let ports = ports.filter(|(_, port)| !is_of_networks(port));
-        let holders = ports.filter(|(_, port)| port.addresses.iter().any(|own| own.address == address));
-        let floats = self.wanted.floating_ips.values().filter(|floating| floating.address == address);
-        let targets = floats.filter_map(|floating| floating.target);
-        let targets = targets.filter(|target| self.own.contains(&target.port));
+    /// Returns the project's ports that have `address` as a fixed or floating IP, each with the corresponding
+    /// fixed address.
+    pub(super) fn ports_with_address(&self, address: IpAddr) -> Vec<(Uuid, IpAddr)> {
+        let ports = self.project_ports.iter().filter_map(|id| Some((*id, self.desired.port(*id)?)));
+        let ports = ports.filter(|(_, port)| !is_system_port(port));
+        let holders = ports.filter(|(_, port)| port.addresses.iter().any(|fixed| fixed.address == address));
+        let floats = self.desired.floating_ips.values().filter(|floating_ip| floating_ip.address == address);
+        let targets = floats.filter_map(|floating_ip| floating_ip.target);
+        let targets = targets.filter(|target| self.project_ports.contains(&target.port));
         holders
             .map(|(id, _)| (id, address))
             .chain(targets.map(|target| (target.port, target.address)))
@@ -136,15 +139,18 @@ impl TenantView {
     }
 
     /// The floating IPs of a port, with their networks.
-    pub(super) fn floats(&self, id: Uuid) -> Vec<(Vni, IpAddr)> {
-        let Some(port) = self.wanted.port(id) else { return Vec::new() };
-        let Some(network) = self.wanted.networks.get(&port.network) else { return Vec::new() };
-        let is_meant = |float: &Float| {
-            float.network == network.vni && port.addresses.iter().any(|own| own.address == float.address)
+    pub(super) fn floating_ips(&self, id: Uuid) -> Vec<(Vni, IpAddr)> {
+        let Some(port) = self.desired.port(id) else { return Vec::new() };
+        let Some(network) = self.desired.networks.get(&port.network) else { return Vec::new() };
+        let targets_port = |float: &Float| {
+            float.network == network.vni && port.addresses.iter().any(|fixed| fixed.address == float.address)
         };
         let networks = self.fabric.networks.iter();
         let floats =
             networks.flat_map(|(vni, network)| network.floats.iter().map(move |float| (*vni, float)));
-        floats.filter(|(_, (_, float))| is_meant(float)).map(|(vni, (address, _))| (vni, *address)).collect()
+        floats
+            .filter(|(_, (_, float))| targets_port(float))
+            .map(|(vni, (address, _))| (vni, *address))
+            .collect()
     }
 }

@@ -17,14 +17,13 @@ use super::{
     fault::Fault,
     fields::Fields,
     request::RequestContext,
-    resource::{Call, Page, Resource, id_of},
+    resource::{Call, Page, Resource, parse_id},
     views::{Common, common},
 };
 
 const ADDRESSES: &str = "addresses";
 
-/// Reads what a client wants of an address group.
-fn wanted(mut fields: Fields) -> Result<AddressGroupSpec, Fault> {
+fn parse_spec(mut fields: Fields) -> Result<AddressGroupSpec, Fault> {
     let spec = AddressGroupSpec {
         name: fields.text("name")?,
         description: fields.text("description")?,
@@ -34,66 +33,66 @@ fn wanted(mut fields: Fields) -> Result<AddressGroupSpec, Fault> {
     fields.end().map(|()| spec)
 }
 
-async fn change(call: &Call<'_>, id: String, spec: AddressGroupSpec) -> Result<AddressGroup, Fault> {
+async fn update_group(call: &Call<'_>, id: String, spec: AddressGroupSpec) -> Result<AddressGroup, Fault> {
     let request = UpdateAddressGroupRequest {
         project: String::new(),
         address_group: id,
         spec: Some(spec),
-        expected_version: call.expected,
+        expected_version: call.expected_version,
     };
-    Ok(call.api.update_address_group(call.visit.request(request)).await?.into_inner())
+    Ok(call.api.update_address_group(call.context.request(request)).await?.into_inner())
 }
 
 impl Resource for AddressGroup {
-    const ONE: &'static str = "address_group";
-    const ALL: &'static str = "address_groups";
-    const MISSING: &'static str = "AddressGroupNotFound";
-    type Around = ();
+    const SINGULAR: &'static str = "address_group";
+    const PLURAL: &'static str = "address_groups";
+    const NOT_FOUND: &'static str = "AddressGroupNotFound";
+    type Related = ();
 
     fn common(&self) -> Common<'_> {
         common!(self, None)
     }
 
-    fn own(&self, _around: &(), _is_operator: bool) -> Value {
+    fn attributes(&self, _related: &(), _is_operator: bool) -> Value {
         json!({ "name": self.name, ADDRESSES: self.addresses, "shared": false })
     }
 
-    async fn around(_call: &Call<'_>, _items: &[Self]) -> Result<(), Fault> {
+    async fn load_related(_call: &Call<'_>, _items: &[Self]) -> Result<(), Fault> {
         Ok(())
     }
 
     async fn page(call: &Call<'_>, page_token: String) -> Result<Page<Self>, Fault> {
         let request = ListAddressGroupsRequest { page_token, ..ListAddressGroupsRequest::default() };
-        let page = call.api.list_address_groups(call.visit.request(request)).await?.into_inner();
+        let page = call.api.list_address_groups(call.context.request(request)).await?.into_inner();
         Ok((page.address_groups, page.next_page_token))
     }
 
     async fn find(call: &Call<'_>, id: String) -> Result<Self, Fault> {
         let request = GetAddressGroupRequest { project: String::new(), address_group: id };
-        Ok(call.api.get_address_group(call.visit.request(request)).await?.into_inner())
+        Ok(call.api.get_address_group(call.context.request(request)).await?.into_inner())
     }
 
     async fn create(call: &Call<'_>, project: String, fields: Fields) -> Result<Self, Fault> {
-        let request = CreateAddressGroupRequest { project, spec: Some(wanted(fields)?) };
-        Ok(call.api.create_address_group(call.visit.request(request)).await?.into_inner())
+        let request = CreateAddressGroupRequest { project, spec: Some(parse_spec(fields)?) };
+        Ok(call.api.create_address_group(call.context.request(request)).await?.into_inner())
     }
 
     async fn update(call: &Call<'_>, id: String, fields: Fields) -> Result<Self, Fault> {
-        change(call, id, wanted(fields)?).await
+        update_group(call, id, parse_spec(fields)?).await
     }
 
     async fn delete(call: &Call<'_>, id: String) -> Result<(), Fault> {
         let request = DeleteAddressGroupRequest {
             project: String::new(),
             address_group: id,
-            expected_version: call.expected,
+            expected_version: call.expected_version,
         };
-        call.api.delete_address_group(call.visit.request(request)).await?;
+        call.api.delete_address_group(call.context.request(request)).await?;
         Ok(())
     }
 }
 
-fn told(body: &[u8]) -> Result<Vec<String>, Fault> {
+fn parse_addresses(body: &[u8]) -> Result<Vec<String>, Fault> {
     Ok(Fields::whole("address_group", body)?.texts(ADDRESSES)?.unwrap_or_default())
 }
 
@@ -101,22 +100,24 @@ fn told(body: &[u8]) -> Result<Vec<String>, Fault> {
 pub(super) async fn add(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let spec = AddressGroupSpec { added_addresses: told(&body)?, ..AddressGroupSpec::default() };
-    call.answer(change(&call, id_of::<AddressGroup>(&id)?, spec).await?).await
+    let call = Call::new(&neutron, &context)?;
+    let spec = AddressGroupSpec { added_addresses: parse_addresses(&body)?, ..AddressGroupSpec::default() };
+    let group = update_group(&call, parse_id::<AddressGroup>(&id)?, spec).await?;
+    call.respond(group).await
 }
 
 /// `/remove_addresses`
 pub(super) async fn remove(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let spec = AddressGroupSpec { removed_addresses: told(&body)?, ..AddressGroupSpec::default() };
-    call.answer(change(&call, id_of::<AddressGroup>(&id)?, spec).await?).await
+    let call = Call::new(&neutron, &context)?;
+    let spec = AddressGroupSpec { removed_addresses: parse_addresses(&body)?, ..AddressGroupSpec::default() };
+    let group = update_group(&call, parse_id::<AddressGroup>(&id)?, spec).await?;
+    call.respond(group).await
 }

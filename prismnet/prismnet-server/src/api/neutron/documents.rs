@@ -6,20 +6,20 @@ use axum::{
 };
 use photon_projects::{
     keystone::Address,
-    openstack::{Answer, of_version, one},
+    openstack::{Answer, one, version_document},
 };
 use photon_runtime::Action;
 use serde_json::{Value, json};
 
-use super::{ALL, fault::Fault, filters, request::RequestContext};
+use super::{RESOURCE_NAMES, fault::Fault, filters, request::RequestContext};
 use crate::api::Caller;
 
 const VERSION: &str = "v2.0";
-/// When the list of extensions was last another one.
+/// When the list of extensions last changed.
 const UPDATED: &str = "2026-12-23T00:00:00Z";
 
-/// The extensions that are there, by their aliases, and what they are about. Clients and tests do more where they find one, so nothing may
-/// stand here that is not all there.
+/// The aliases and descriptions of the supported extensions. List only fully implemented ones, because
+/// clients and test suites enable features based on this list.
 const EXTENSIONS: [(&str, &str); 38] = [
     ("address-group", "Address groups for security group rules"),
     ("agent", "The machines"),
@@ -57,45 +57,48 @@ const EXTENSIONS: [(&str, &str); 38] = [
     ("standard-attr-tag", "Tags"),
     ("standard-attr-timestamp", "Creation and update timestamps"),
     ("subnet-external-network", "Subnets show whether their network is external"),
-    // What tests of Neutron's call the tags of networks.
+    // The alias that Neutron's tests use for network tags.
     ("tag", "Tags of networks"),
     ("tag-ports-during-bulk-creation", "Ports that are created with tags"),
 ];
 
 /// `/`: all versions.
 pub(super) async fn versions(Address(address): Address) -> Answer {
-    let version = of_version(VERSION, "CURRENT", &format!("{address}/network/{VERSION}/"));
+    let version = version_document(VERSION, "CURRENT", &format!("{address}/network/{VERSION}/"));
     Answer(StatusCode::OK, json!({ "versions": [version] }))
 }
 
-/// `/v2.0`: the kinds of things, and where they are.
+/// `/v2.0`: the resource types and their URLs.
 pub(super) async fn version(Address(address): Address, uri: Uri) -> Answer {
     let url = format!("{address}{}", uri.path().trim_end_matches('/'));
-    let kind = |(one, all): (&str, &str)| {
-        let links = json!([{ "rel": "self", "href": format!("{url}/{}", all.replace('_', "-")) }]);
-        json!({ "name": one, "collection": all, "links": links })
+    let describe = |(singular, plural): (&str, &str)| {
+        let links = json!([{ "rel": "self", "href": format!("{url}/{}", plural.replace('_', "-")) }]);
+        json!({ "name": singular, "collection": plural, "links": links })
     };
-    Answer(StatusCode::OK, json!({ "resources": ALL.map(kind) }))
+    Answer(StatusCode::OK, json!({ "resources": RESOURCE_NAMES.map(describe) }))
 }
 
 fn extension((alias, description): (&str, &str)) -> Value {
     json!({ "alias": alias, "name": alias, "description": description, "updated": UPDATED, "links": [] })
 }
 
-pub(super) async fn extensions(visit: RequestContext) -> Result<Answer, Fault> {
-    Caller::admit(&visit.request(()), Action::Read)?;
+pub(super) async fn extensions(context: RequestContext) -> Result<Answer, Fault> {
+    Caller::admit(&context.request(()), Action::Read)?;
     let extensions = EXTENSIONS.map(extension).to_vec();
-    filters::list("extensions", extensions, &extension(("", "")), (&visit.url, &visit.query))
+    filters::list("extensions", extensions, &extension(("", "")), (&context.url, &context.query))
 }
 
-pub(super) async fn one_extension(Path(alias): Path<String>, visit: RequestContext) -> Result<Answer, Fault> {
-    Caller::admit(&visit.request(()), Action::Read)?;
-    let found = EXTENSIONS.into_iter().find(|(own, _)| *own == alias);
-    let found = found.ok_or_else(|| Fault::missing("HTTPNotFound", &format!("Extension {alias}")))?;
-    Ok(one("extension", extension(found), &visit.query))
+pub(super) async fn show_extension(
+    Path(alias): Path<String>,
+    context: RequestContext,
+) -> Result<Answer, Fault> {
+    Caller::admit(&context.request(()), Action::Read)?;
+    let entry = EXTENSIONS.into_iter().find(|(candidate, _)| *candidate == alias);
+    let entry = entry.ok_or_else(|| Fault::not_found("HTTPNotFound", &format!("Extension {alias}")))?;
+    Ok(one("extension", extension(entry), &context.query))
 }
 
-/// A path that is none of Neutron's, or of an extension that is not there.
-pub(super) async fn nothing() -> Fault {
-    Fault::missing("HTTPNotFound", "The resource")
+/// The fallback for unknown paths, including those of unsupported extensions.
+pub(super) async fn not_found() -> Fault {
+    Fault::not_found("HTTPNotFound", "The resource")
 }

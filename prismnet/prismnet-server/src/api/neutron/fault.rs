@@ -1,4 +1,4 @@
-//! Errors as Neutron tells them: by the names of its exceptions, which clients look for.
+//! Errors in Neutron's format. Clients match on the names of Neutron's exceptions.
 
 use std::error::Error as _;
 
@@ -14,98 +14,105 @@ use tonic::{Code, Status};
 use crate::{
     editor::EditError,
     metadata::keys::Kind,
-    quota::{QuotaError, resource},
+    quota::{QuotaError, resource_name},
 };
 
 const INVALID: &str = "InvalidInput";
 const CONFLICT: &str = "Conflict";
 const OVER_QUOTA: &str = "OverQuota";
 
-/// Why a request is not carried out: HTTP's code, what Neutron calls the error, and words about it.
+/// An error response: the HTTP status, Neutron's exception name and a message.
 #[derive(Debug)]
 pub(super) struct Fault(pub(super) StatusCode, pub(super) &'static str, pub(super) String);
 
 impl Fault {
-    /// Something in the request can never be accepted.
-    pub(super) fn invalid(words: impl Into<String>) -> Self {
-        Self(StatusCode::BAD_REQUEST, INVALID, words.into())
+    /// Returns a 400 `InvalidInput` error.
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self(StatusCode::BAD_REQUEST, INVALID, message.into())
     }
 
-    /// A value of the request, in Neutron's words.
-    pub(super) fn value(field: &str, found: &str, accepted: &str) -> Self {
-        Self::invalid(format!("Invalid input for {field}. Reason: '{found}' is not accepted. {accepted}"))
+    /// Rejects a field's value, using Neutron's wording.
+    pub(super) fn invalid_value(field: &str, value: &str, accepted: &str) -> Self {
+        Self::invalid(format!("Invalid input for {field}. Reason: '{value}' is not accepted. {accepted}"))
     }
 
-    pub(super) fn missing(kind: &'static str, what: &str) -> Self {
-        Self(StatusCode::NOT_FOUND, kind, format!("{what} could not be found."))
+    pub(super) fn not_found(kind: &'static str, subject: &str) -> Self {
+        Self(StatusCode::NOT_FOUND, kind, format!("{subject} could not be found."))
     }
 
-    /// Others were first, again and again.
+    /// Returns the error for an update that exhausted its retries on conflicts.
     pub(super) fn contended() -> Self {
-        let words = "Too many concurrent changes to the same resource; try again.";
-        Self(StatusCode::CONFLICT, CONFLICT, words.to_owned())
+        let message = "Too many concurrent changes to the same resource; try again.";
+        Self(StatusCode::CONFLICT, CONFLICT, message.to_owned())
     }
 
     pub(super) fn over_quota(resource: &str) -> Self {
-        Self(StatusCode::CONFLICT, OVER_QUOTA, exceeded(resource))
+        Self(StatusCode::CONFLICT, OVER_QUOTA, over_quota_message(resource))
     }
 
-    pub(super) fn is(&self, code: StatusCode) -> bool {
+    pub(super) fn has_status(&self, code: StatusCode) -> bool {
         self.0 == code
     }
 
-    /// Whether the value of a field of the gRPC API is refused. Such errors begin with it.
-    pub(super) fn is_about(&self, field: &str) -> bool {
-        let Self(code, _, words) = self;
+    /// Returns whether the gRPC API rejected the value of `field`. Such messages start with the field's name.
+    pub(super) fn is_invalid_field(&self, field: &str) -> bool {
+        let Self(code, _, message) = self;
         *code == StatusCode::BAD_REQUEST
-            && words.strip_prefix(field).is_some_and(|rest| rest.starts_with(": "))
+            && message.strip_prefix(field).is_some_and(|rest| rest.starts_with(": "))
     }
 }
 
-/// The code and the name of an error, and words that clients look for, if there are any.
-type Known = (StatusCode, &'static str, Option<String>);
+/// The HTTP status, the exception name, and an optional message prefix that clients match on.
+type Translation = (StatusCode, &'static str, Option<String>);
 
-fn known(error: &EditError) -> Option<Known> {
-    let (conflict, bad) = (StatusCode::CONFLICT, StatusCode::BAD_REQUEST);
+fn translate(error: &EditError) -> Option<Translation> {
+    let conflict = StatusCode::CONFLICT;
+    let bad_request = StatusCode::BAD_REQUEST;
     Some(match error {
-        EditError::Invalid(_) | EditError::Ambiguous { .. } | EditError::TooMuch => (bad, INVALID, None),
-        EditError::Missing { kind, .. } => (StatusCode::NOT_FOUND, missing(*kind), None),
-        EditError::Exists { kind: Kind::Group, .. } => (conflict, "SecurityGroupDefaultAlreadyExists", None),
-        EditError::SameRule { rule } => {
-            let words = format!("Security group rule already exists. Rule id is {rule}.");
-            (conflict, "SecurityGroupRuleExists", Some(words))
+        EditError::Invalid(_) | EditError::Ambiguous { .. } | EditError::TooLarge => {
+            (bad_request, INVALID, None)
         }
-        EditError::RuleTwice { .. } => (conflict, "DuplicateSecurityGroupRuleInPost", None),
+        EditError::Missing { kind, .. } => (StatusCode::NOT_FOUND, not_found_exception(*kind), None),
+        EditError::Exists { kind: Kind::Group, .. } => (conflict, "SecurityGroupDefaultAlreadyExists", None),
+        EditError::RuleExists { rule } => {
+            let message = format!("Security group rule already exists. Rule id is {rule}.");
+            (conflict, "SecurityGroupRuleExists", Some(message))
+        }
+        EditError::DuplicateRule { .. } => (conflict, "DuplicateSecurityGroupRuleInPost", None),
         EditError::Conflict(_) | EditError::Exists { .. } | EditError::Contended => {
             (conflict, CONFLICT, None)
         }
-        EditError::InUse { kind, by, .. } => (conflict, in_use(*kind), ports_left(*kind, by)),
-        EditError::Changed { .. } => {
+        EditError::InUse { kind, by: used_by, .. } => {
+            (conflict, in_use_exception(*kind), ports_in_use_message(*kind, used_by))
+        }
+        EditError::VersionMismatch { .. } => {
             (StatusCode::PRECONDITION_FAILED, "RevisionNumberConstraintFailed", None)
         }
-        EditError::Withheld(QuotaError::TooMany { kind, .. }) => {
-            (conflict, OVER_QUOTA, Some(exceeded(resource(*kind))))
+        EditError::Quota(QuotaError::TooMany { kind, .. }) => {
+            (conflict, OVER_QUOTA, Some(over_quota_message(resource_name(*kind))))
         }
-        EditError::Withheld(_) => (conflict, CONFLICT, None),
+        EditError::Quota(_) => (conflict, CONFLICT, None),
         EditError::AddressTaken { .. } => (conflict, "IpAddressAlreadyAllocated", None),
         EditError::MacTaken { .. } => (conflict, "MacAddressInUse", None),
         EditError::AddressBudget { .. } | EditError::Store(StoreError::NoSpace { .. }) => {
             (conflict, OVER_QUOTA, None)
         }
-        EditError::NoneLeft { .. } => (conflict, "IpAddressGenerationFailure", None),
-        EditError::Overlaps { cidr, .. } => {
-            (bad, INVALID, Some(format!("Requested subnet with cidr: {cidr} overlaps with another subnet.")))
-        }
+        EditError::SubnetExhausted { .. } => (conflict, "IpAddressGenerationFailure", None),
+        EditError::Overlaps { cidr, .. } => (
+            bad_request,
+            INVALID,
+            Some(format!("Requested subnet with cidr: {cidr} overlaps with another subnet.")),
+        ),
         EditError::Busy => (StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", None),
         EditError::Store(_) => return None,
     })
 }
 
-fn exceeded(resource: &str) -> String {
+fn over_quota_message(resource: &str) -> String {
     format!("Quota exceeded for resources: ['{resource}'].")
 }
 
-fn missing(kind: Kind) -> &'static str {
+fn not_found_exception(kind: Kind) -> &'static str {
     match kind {
         Kind::Network => "NetworkNotFound",
         Kind::Subnet => "SubnetNotFound",
@@ -118,7 +125,7 @@ fn missing(kind: Kind) -> &'static str {
     }
 }
 
-fn in_use(kind: Kind) -> &'static str {
+fn in_use_exception(kind: Kind) -> &'static str {
     match kind {
         Kind::Network => "NetworkInUse",
         Kind::Subnet => "SubnetInUse",
@@ -131,17 +138,17 @@ fn in_use(kind: Kind) -> &'static str {
     }
 }
 
-fn ports_left(kind: Kind, by: &str) -> Option<String> {
-    let words = "There are one or more ports still in use on the network.";
-    (kind == Kind::Network && by.ends_with(Kind::Port.word())).then(|| words.to_owned())
+fn ports_in_use_message(kind: Kind, used_by: &str) -> Option<String> {
+    let message = "There are one or more ports still in use on the network.";
+    (kind == Kind::Network && used_by.ends_with(Kind::Port.display_name())).then(|| message.to_owned())
 }
 
 impl From<Status> for Fault {
     fn from(status: Status) -> Self {
         let source = status.source().and_then(|source| source.downcast_ref::<EditError>());
-        if let Some((code, kind, words)) = source.and_then(known) {
-            let words = words.map(|words| format!("{words} ")).unwrap_or_default();
-            return Self(code, kind, format!("{words}{}", status.message()));
+        if let Some((code, kind, prefix)) = source.and_then(translate) {
+            let prefix = prefix.map(|prefix| format!("{prefix} ")).unwrap_or_default();
+            return Self(code, kind, format!("{prefix}{}", status.message()));
         }
         let (code, kind) = match status.code() {
             Code::InvalidArgument | Code::OutOfRange => (StatusCode::BAD_REQUEST, INVALID),
@@ -167,8 +174,8 @@ impl From<StoreError> for Fault {
 
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
-        let Self(code, kind, words) = self;
-        let error = json!({ "type": kind, "message": shortened(&words), "detail": "" });
+        let Self(code, kind, message) = self;
+        let error = json!({ "type": kind, "message": shortened(&message), "detail": "" });
         Answer(code, json!({ "NeutronError": error })).into_response()
     }
 }

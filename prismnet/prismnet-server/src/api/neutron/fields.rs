@@ -9,8 +9,9 @@ use super::fault::Fault;
 /// The fields of an object in a request.
 pub(super) type Fields = openstack::Fields<Fault>;
 
-/// Fields that Neutron knows, and for which there is nothing here. They may say what is so anyway.
-const UNUSED: [(&str, &[&str]); 6] = [
+/// Neutron attributes that PrismNET does not implement. They are accepted only if empty, or equal to their
+/// value in [`FIXED_VALUES`].
+const UNSUPPORTED: [(&str, &[&str]); 6] = [
     ("network", &["availability_zone_hints", "is_default", "qos_policy_id", "segments", "vlan_transparent"]),
     (
         "subnet",
@@ -42,30 +43,32 @@ const UNUSED: [(&str, &[&str]); 6] = [
     ("floatingip", &["dns_domain", "dns_name", "qos_policy_id", "subnet_id"]),
     ("security_group", &["stateful"]),
 ];
-/// Those that may say one thing alone: packets are routed where they come from, and flows are known.
-const ALWAYS: [(&str, &str); 3] =
+/// Attributes with one possible value, as JSON. Routers are always distributed, and security groups are
+/// always stateful.
+const FIXED_VALUES: [(&str, &str); 3] =
     [("binding:vnic_type", "\"normal\""), ("distributed", "true"), ("stateful", "true")];
 
 impl Dialect for Fault {
     type Notes = Notes;
 
-    fn malformed(words: String) -> Self {
-        Self::invalid(words)
+    fn malformed(message: String) -> Self {
+        Self::invalid(message)
     }
 
-    fn refused(field: &str, found: &str, accepted: &str) -> Self {
-        Self::value(field, found, accepted)
+    fn refused(field: &str, value: &str, accepted: &str) -> Self {
+        Self::invalid_value(field, value, accepted)
     }
 
     fn unread(kind: &str, field: &str, value: &Value) -> Result<(), Self> {
-        let is_known = UNUSED.iter().any(|(of, fields)| *of == kind && fields.contains(&field));
-        let is_so = match ALWAYS.iter().find(|(always, _)| *always == field) {
-            Some((_, always)) => {
-                value.is_null() || serde_json::from_str(always).is_ok_and(|always: Value| always == *value)
+        let is_known =
+            UNSUPPORTED.iter().any(|(resource, fields)| *resource == kind && fields.contains(&field));
+        let is_default = match FIXED_VALUES.iter().find(|(fixed, _)| *fixed == field) {
+            Some((_, fixed)) => {
+                value.is_null() || serde_json::from_str(fixed).is_ok_and(|fixed: Value| fixed == *value)
             }
-            None => asks_for_nothing(value),
+            None => is_empty_value(value),
         };
-        match is_known && is_so {
+        match is_known && is_default {
             true => Ok(()),
             false => Err(Self::invalid(format!("Unrecognized attribute(s) '{field}'"))),
         }
@@ -77,7 +80,7 @@ impl Dialect for Fault {
     }
 }
 
-fn asks_for_nothing(value: &Value) -> bool {
+fn is_empty_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(flag) => !flag,
@@ -88,30 +91,31 @@ fn asks_for_nothing(value: &Value) -> bool {
     }
 }
 
-/// The objects that a client wants to create: one under the name of its kind, or several under that of all, each of which may have the name of
-/// its kind around it as well. Also returns whether they are several.
-pub(super) fn wanted(
-    (one, all): (&'static str, &'static str),
+/// Parses the body of a create request: one object under the singular key, or a list under the plural key.
+/// List items may also be wrapped in the singular key. Returns the objects and whether this is a bulk
+/// request.
+pub(super) fn parse_create_body(
+    (singular, plural): (&'static str, &'static str),
     body: &[u8],
 ) -> Result<(Vec<Fields>, bool), Fault> {
-    let mut whole = Fields::whole(one, body)?;
-    let Some(list) = whole.take(all) else {
-        return Ok((vec![Fields::new(one, whole.take(one).unwrap_or_default())?], false));
+    let mut document = Fields::whole(singular, body)?;
+    let Some(list) = document.take(plural) else {
+        return Ok((vec![Fields::new(singular, document.take(singular).unwrap_or_default())?], false));
     };
     let Value::Array(list) = list else {
-        return Err(Fault::value(all, &list.to_string(), "It must be a list."));
+        return Err(Fault::invalid_value(plural, &list.to_string(), "It must be a list."));
     };
     let object = |mut object: Value| {
-        let inner = object.get_mut(one).filter(|inner| inner.is_object()).map(Value::take);
-        Fields::new(one, inner.unwrap_or(object))
+        let inner = object.get_mut(singular).filter(|inner| inner.is_object()).map(Value::take);
+        Fields::new(singular, inner.unwrap_or(object))
     };
     Ok((list.into_iter().map(object).collect::<Result<_, _>>()?, true))
 }
 
-/// The project that a new object is for; empty: that of the login.
-pub(super) fn project(fields: &mut Fields) -> Result<String, Fault> {
-    let tenant = fields.said("tenant_id")?;
-    Ok(fields.said("project_id")?.or(tenant).unwrap_or_default())
+/// Takes a new object's project from its fields. An empty result means the token's project.
+pub(super) fn take_project(fields: &mut Fields) -> Result<String, Fault> {
+    let tenant = fields.non_empty_text("tenant_id")?;
+    Ok(fields.non_empty_text("project_id")?.or(tenant).unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -121,22 +125,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn objects_come_one_by_one_or_in_lists() {
+    fn parses_single_and_bulk_bodies() {
         let read = |body: Value| {
-            let (mut objects, is_several) = wanted(("port", "ports"), body.to_string().as_bytes()).unwrap();
+            let (mut objects, is_bulk) =
+                parse_create_body(("port", "ports"), body.to_string().as_bytes()).unwrap();
             let names = objects.iter_mut().map(|port| port.text("name").unwrap().unwrap_or_default());
-            (names.collect::<Vec<_>>().join(" "), is_several)
+            (names.collect::<Vec<_>>().join(" "), is_bulk)
         };
         assert_eq!(read(json!({ "port": { "name": "a" } })), ("a".to_owned(), false));
-        let several = json!({ "ports": [{ "name": "a" }, { "port": { "name": "b" } }] });
-        assert_eq!(read(several), ("a b".to_owned(), true));
-        for wrong in [json!([]), json!({}), json!({ "ports": {} }), json!({ "ports": [1] })] {
-            assert!(wanted(("port", "ports"), wrong.to_string().as_bytes()).is_err(), "{wrong}");
+        let bulk = json!({ "ports": [{ "name": "a" }, { "port": { "name": "b" } }] });
+        assert_eq!(read(bulk), ("a b".to_owned(), true));
+        for invalid in [json!([]), json!({}), json!({ "ports": {} }), json!({ "ports": [1] })] {
+            assert!(
+                parse_create_body(("port", "ports"), invalid.to_string().as_bytes()).is_err(),
+                "{invalid}"
+            );
         }
     }
 
     #[test]
-    fn what_is_not_there_may_not_be_asked_for() {
+    fn unsupported_attributes_accept_only_defaults() {
         for (kind, field, value, is_accepted) in [
             ("port", "qos_policy_id", Value::Null, true),
             ("port", "qos_policy_id", json!("gold"), false),

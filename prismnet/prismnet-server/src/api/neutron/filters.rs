@@ -1,68 +1,75 @@
-//! By what clients filter lists of Neutron's. Pure.
+//! Query filters for Neutron's list endpoints. Pure.
 
 use photon_projects::openstack::{self, Answer, Links, Query, has_tags, has_value, is_filter};
 use serde_json::Value;
 
 use super::fault::Fault;
 
-/// A part of an address, in the filter of ports by their addresses.
-const PART_OF_ADDRESS: &str = "ip_address_substr";
-/// Only what has changed since then.
-const SINCE: &str = "changed_since";
-/// Bytes of a time without its fractions and its zone.
+/// The `fixed_ips` subfield that matches a substring of an address.
+const ADDRESS_SUBSTRING: &str = "ip_address_substr";
+/// The filter for items updated at or after a time.
+const CHANGED_SINCE: &str = "changed_since";
+/// The length of a timestamp without fractional seconds or time zone.
 const TIME_BYTES: usize = "2026-01-31T23:59:59".len();
 
-/// A list of all of a kind, as its client wants it. `url` is where it was asked for; `example` has all fields of the kind.
+/// Filters `items` by the query and renders the list. `url` is the request's URL. `example` has all fields of
+/// the resource type, and so determines the valid filters.
 pub(super) fn list(
     name: &str,
     items: Vec<Value>,
     example: &Value,
     (url, query): (&str, &Query),
 ) -> Result<Answer, Fault> {
-    let is_known =
-        |name: &str| name == SINCE || has_tags(example, name, "").is_some() || example.get(name).is_some();
+    let is_known = |name: &str| {
+        name == CHANGED_SINCE || has_tags(example, name, "").is_some() || example.get(name).is_some()
+    };
     let unknown: Vec<&str> =
         query.pairs().map(|(name, _)| name).filter(|name| is_filter(name) && !is_known(name)).collect();
     if !unknown.is_empty() {
         return Err(Fault::invalid(format!("{unknown:?} is invalid attribute for filtering")));
     }
-    let wanted = items.into_iter().filter(|item| is_wanted(item, query)).collect();
-    openstack::list(name, wanted, url, query, Links::Beyond)
+    let matching = items.into_iter().filter(|item| matches_query(item, query)).collect();
+    openstack::list(name, matching, url, query, Links::Beyond)
 }
 
-/// Of several values that a parameter has, one is enough.
-fn is_wanted(item: &Value, query: &Query) -> bool {
+/// Different parameters must all match. For a repeated parameter, any one value suffices.
+fn matches_query(item: &Value, query: &Query) -> bool {
     let filters = || query.pairs().filter(|(name, _)| is_filter(name));
     filters().all(|(name, value)| {
-        let mut same = filters().filter(|(other, found)| *other == name && part(found) == part(value));
-        same.any(|(_, value)| has(item, name, value))
+        let mut alternatives = filters().filter(|(other_name, other_value)| {
+            *other_name == name && subfield(other_value) == subfield(value)
+        });
+        alternatives.any(|(_, value)| matches_filter(item, name, value))
     })
 }
 
-/// Of what a value is, where a parameter has several kinds of them: `fixed_ips=subnet_id=1&fixed_ips=ip_address=10.0.0.5`.
-fn part(value: &str) -> Option<&str> {
-    value.split_once('=').map(|(part, _)| part)
+/// Returns the subfield that a filter value names, as in
+/// `fixed_ips=subnet_id=1&fixed_ips=ip_address=10.0.0.5`.
+fn subfield(value: &str) -> Option<&str> {
+    value.split_once('=').map(|(name, _)| name)
 }
 
-fn has(item: &Value, name: &str, value: &str) -> bool {
-    if name == SINCE {
-        let changed = item["updated_at"].as_str().and_then(|time| time.get(..TIME_BYTES));
-        return changed >= value.get(..TIME_BYTES);
+fn matches_filter(item: &Value, name: &str, value: &str) -> bool {
+    if name == CHANGED_SINCE {
+        let updated_at = item["updated_at"].as_str().and_then(|time| time.get(..TIME_BYTES));
+        return updated_at >= value.get(..TIME_BYTES);
     }
-    if let Some(has) = has_tags(item, name, value) {
-        return has;
+    if let Some(is_match) = has_tags(item, name, value) {
+        return is_match;
     }
     match &item[name] {
-        Value::Array(list) => list.iter().any(|found| is_in_list(found, value)),
-        found => has_value(found, value),
+        Value::Array(list) => list.iter().any(|actual| matches_element(actual, value)),
+        actual => has_value(actual, value),
     }
 }
 
-fn is_in_list(found: &Value, value: &str) -> bool {
+fn matches_element(element: &Value, value: &str) -> bool {
     match value.split_once('=') {
-        Some((PART_OF_ADDRESS, part)) => found["ip_address"].as_str().is_some_and(|text| text.contains(part)),
-        Some((field, value)) => has_value(&found[field], value),
-        None => has_value(found, value),
+        Some((ADDRESS_SUBSTRING, substring)) => {
+            element["ip_address"].as_str().is_some_and(|text| text.contains(substring))
+        }
+        Some((field, value)) => has_value(&element[field], value),
+        None => has_value(element, value),
     }
 }
 
@@ -86,15 +93,15 @@ mod tests {
         })
     }
 
-    fn listed(query: &str) -> Result<String, Fault> {
+    fn matching_ids(query: &str) -> Result<String, Fault> {
         let items = vec![port(1, "a"), port(2, "b"), port(3, "c=d")];
-        let Answer(_, listed) = list("ports", items, &port(1, ""), ("http://x/ports", &Query::new(query)))?;
-        let ports = listed["ports"].as_array().unwrap().iter();
+        let Answer(_, body) = list("ports", items, &port(1, ""), ("http://x/ports", &Query::new(query)))?;
+        let ports = body["ports"].as_array().unwrap().iter();
         Ok(ports.map(|port| port["id"].as_str().unwrap()).collect())
     }
 
     #[test]
-    fn ports_are_found_by_whatever_they_have() {
+    fn filters_select_matching_ports() {
         for (query, expected) in [
             ("", "123"),
             ("name=a&name=b", "12"),
@@ -109,10 +116,11 @@ mod tests {
             ("tags-any=a,b", "12"),
             ("changed_since=2026-01-02T00:00:00", "23"),
         ] {
-            assert_eq!(listed(query).unwrap(), expected, "{query}");
+            assert_eq!(matching_ids(query).unwrap(), expected, "{query}");
         }
         assert!(
-            listed("colour=red").is_err() && listed("limit=1&fields=id&sort_key=name&sort_dir=asc").is_ok()
+            matching_ids("colour=red").is_err()
+                && matching_ids("limit=1&fields=id&sort_key=name&sort_dir=asc").is_ok()
         );
     }
 }

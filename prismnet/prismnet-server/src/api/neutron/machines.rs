@@ -1,4 +1,4 @@
-//! `/agents` and `/availability_zones`: the machines that carry packets. Each of them does all that Neutron has several agents for.
+//! `/agents` and `/availability_zones`. Each node appears as a single agent.
 
 use axum::{
     extract::{Path, State},
@@ -15,73 +15,73 @@ use prismnet_proto::v1::{
 use serde_json::{Value, json};
 
 use super::{Neutron, fault::Fault, filters, request::RequestContext, views::ZONE};
-use crate::{api::Caller, status::MachineRecords};
+use crate::{api::Caller, status::NodeStatuses};
 
-/// An agent is called as its machine, which has no other id.
-fn shown(machine: &Machine, living: &MachineRecords) -> Value {
-    let reported = date(u64::try_from(machine.reported_unix_ms).unwrap_or_default());
+/// Renders a node as an agent. The node's name serves as the agent's ID.
+fn render_agent(node: &Machine, live_nodes: &NodeStatuses) -> Value {
+    let heartbeat = date(u64::try_from(node.reported_unix_ms).unwrap_or_default());
     json!({
-        "id": machine.name,
+        "id": node.name,
         "agent_type": "PrismNET",
         "binary": "prismnet",
-        "host": machine.name,
+        "host": node.name,
         "topic": "N/A",
         "description": "",
         "availability_zone": ZONE,
         "admin_state_up": true,
-        "alive": living.contains_key(&machine.name),
-        "heartbeat_timestamp": reported,
+        "alive": live_nodes.contains_key(&node.name),
+        "heartbeat_timestamp": heartbeat,
         "configurations": {
-            "tunneling_ip": machine.address,
-            "devices": machine.ports,
-            "failed_devices": machine.failed_ports,
+            "tunneling_ip": node.address,
+            "devices": node.ports,
+            "failed_devices": node.failed_ports,
         },
         "resources_synced": null,
     })
 }
 
 impl Neutron {
-    /// For operators. To others, there are none.
-    async fn agents(&self, visit: &RequestContext) -> Result<Vec<Value>, Fault> {
-        if !visit.is_operator() {
-            Caller::admit(&visit.request(()), Action::Read)?;
+    /// Lists the agents. Callers other than operators get an empty list.
+    async fn agents(&self, context: &RequestContext) -> Result<Vec<Value>, Fault> {
+        if !context.is_operator() {
+            Caller::admit(&context.request(()), Action::Read)?;
             return Ok(Vec::new());
         }
-        let listed = self.api.list_machines(visit.request(ListMachinesRequest {})).await?;
-        let living = self.api.machines.living().await?;
-        Ok(listed.get_ref().machines.iter().map(|machine| shown(machine, &living)).collect())
+        let response = self.api.list_machines(context.request(ListMachinesRequest {})).await?;
+        let live_nodes = self.api.nodes.living().await?;
+        Ok(response.get_ref().machines.iter().map(|node| render_agent(node, &live_nodes)).collect())
     }
 }
 
-pub(super) async fn list(State(neutron): State<Neutron>, visit: RequestContext) -> Result<Answer, Fault> {
-    let example = shown(&Machine::default(), &MachineRecords::new());
-    filters::list("agents", neutron.agents(&visit).await?, &example, (&visit.url, &visit.query))
+pub(super) async fn list(State(neutron): State<Neutron>, context: RequestContext) -> Result<Answer, Fault> {
+    let example = render_agent(&Machine::default(), &NodeStatuses::new());
+    filters::list("agents", neutron.agents(&context).await?, &example, (&context.url, &context.query))
 }
 
 pub(super) async fn show(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let found = neutron.agents(&visit).await?.into_iter().find(|agent| agent["id"] == id.as_str());
-    let found = found.ok_or_else(|| Fault::missing("AgentNotFound", &format!("Agent {id}")))?;
-    Ok(one("agent", found, &visit.query))
+    let agent = neutron.agents(&context).await?.into_iter().find(|agent| agent["id"] == id.as_str());
+    let agent = agent.ok_or_else(|| Fault::not_found("AgentNotFound", &format!("Agent {id}")))?;
+    Ok(one("agent", agent, &context.query))
 }
 
-/// Forgets a machine that is gone for good.
+/// Removes a decommissioned node.
 pub(super) async fn delete(
     State(neutron): State<Neutron>,
     Path(name): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    neutron.api.remove_machine(visit.request(RemoveMachineRequest { name })).await?;
+    neutron.api.remove_machine(context.request(RemoveMachineRequest { name })).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// All machines are in one zone, for networks as for routers.
-pub(super) async fn zones(visit: RequestContext) -> Result<Answer, Fault> {
-    Caller::admit(&visit.request(()), Action::Read)?;
+/// Lists the only availability zone, once for networks and once for routers.
+pub(super) async fn zones(context: RequestContext) -> Result<Answer, Fault> {
+    Caller::admit(&context.request(()), Action::Read)?;
     let zone = |resource: &str| json!({ "name": ZONE, "resource": resource, "state": "available" });
     let zones = ["network", "router"].map(zone).to_vec();
-    filters::list("availability_zones", zones, &zone(""), (&visit.url, &visit.query))
+    filters::list("availability_zones", zones, &zone(""), (&context.url, &context.query))
 }

@@ -3,13 +3,13 @@
 use prismnet_proto::v1::{FixedIp, Network, Port};
 use serde_json::{Value, json};
 
-use crate::services::{domain, host};
+use crate::services::{domain, host_name};
 
-/// The names of a port's addresses. Those of a port without a name are called by themselves.
-pub(super) fn assigned(port: &Port, network: Option<&Network>) -> Value {
+/// Renders a port's `dns_assignment`. Without a DNS name, each host name is derived from its address.
+pub(super) fn dns_assignment(port: &Port, network: Option<&Network>) -> Value {
     let domain = domain(network.map_or("", |network| network.dns_domain.as_str()));
     let name = |fixed: &FixedIp| {
-        let host = host(&port.dns_name, &fixed.address);
+        let host = host_name(&port.dns_name, &fixed.address);
         json!({ "ip_address": fixed.address, "hostname": host, "fqdn": format!("{host}.{domain}.") })
     };
     port.fixed_ips.iter().map(name).collect()
@@ -24,7 +24,7 @@ mod tests {
         let fixed = |address: &str| FixedIp { address: address.to_owned(), ..FixedIp::default() };
         let mut port = Port { fixed_ips: vec![fixed("10.0.0.5"), fixed("fd00::5")], ..Port::default() };
         let names = |port: &Port, network: Option<&Network>| {
-            let names = assigned(port, network);
+            let names = dns_assignment(port, network);
             let names =
                 names.as_array().unwrap().iter().map(|name| name["fqdn"].as_str().unwrap().to_owned());
             names.collect::<Vec<_>>().join(" ")

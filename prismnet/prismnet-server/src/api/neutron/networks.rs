@@ -11,34 +11,38 @@ use super::{
     fault::Fault,
     fields::Fields,
     resource::{Call, Page, Resource},
-    views::{Common, ZONE, common, said},
+    views::{Common, ZONE, common, null_if_empty},
 };
 use crate::metadata::owners;
 
-const KIND: &str = "provider:network_type";
-const PHYSICAL: &str = "provider:physical_network";
-const NUMBER: &str = "provider:segmentation_id";
-/// What a network of the cloud's own is. Machines carry its packets to each other.
-const OWN: &str = "vxlan";
-/// What is there without the cloud, untagged and tagged.
+const NETWORK_TYPE: &str = "provider:network_type";
+const PHYSICAL_NETWORK: &str = "provider:physical_network";
+const SEGMENTATION_ID: &str = "provider:segmentation_id";
+/// The type of overlay networks.
+const VXLAN: &str = "vxlan";
+/// The types of physical networks, untagged and tagged.
 const FLAT: &str = "flat";
 const VLAN: &str = "vlan";
 
-/// Reads what a client wants of a network.
-fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
-    let (kind, number) = (fields.said(KIND)?, fields.number::<u32>(NUMBER, 0)?);
-    match kind.as_deref() {
+fn parse_spec(mut fields: Fields) -> Result<NetworkSpec, Fault> {
+    let network_type = fields.non_empty_text(NETWORK_TYPE)?;
+    let segmentation_id = fields.number::<u32>(SEGMENTATION_ID, 0)?;
+    match network_type.as_deref() {
         None | Some(FLAT | VLAN) => {}
-        Some(OWN) if number.is_none_or(|number| number == 0) => {}
-        Some(OWN) => {
-            return Err(Fault::value(
-                NUMBER,
+        Some(VXLAN) if segmentation_id.is_none_or(|segmentation_id| segmentation_id == 0) => {}
+        Some(VXLAN) => {
+            return Err(Fault::invalid_value(
+                SEGMENTATION_ID,
                 "",
                 "PrismNET assigns the segmentation ids of its overlay networks.",
             ));
         }
         Some(other) => {
-            return Err(Fault::value(KIND, other, &format!("It has to be {OWN}, {FLAT} or {VLAN}.")));
+            return Err(Fault::invalid_value(
+                NETWORK_TYPE,
+                other,
+                &format!("It has to be {VXLAN}, {FLAT} or {VLAN}."),
+            ));
         }
     }
     let spec = NetworkSpec {
@@ -50,8 +54,8 @@ fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
         mtu: fields.number::<u32>("mtu", 0)?.filter(|mtu| *mtu != 0),
         shared: fields.flag("shared")?,
         external: fields.flag("router:external")?,
-        physical_network: fields.text(PHYSICAL)?,
-        vlan_id: number,
+        physical_network: fields.text(PHYSICAL_NETWORK)?,
+        vlan_id: segmentation_id,
         port_security_enabled: fields.flag("port_security_enabled")?,
         dns_domain: fields.text("dns_domain")?,
         flow_records: None,
@@ -61,17 +65,18 @@ fn wanted(mut fields: Fields) -> Result<NetworkSpec, Fault> {
 }
 
 impl Call<'_> {
-    /// Gives back the floating IPs of an external network, if nobody has any of them and nothing else is there. Returns whether it has.
-    async fn clear_out(&self, network: &str) -> Result<bool, Fault> {
-        let mut ports = self.all::<Port>().await?;
+    /// Deletes an external network's floating IPs if none is associated and the network has no other ports.
+    /// Returns whether it did.
+    async fn release_unused_floating_ips(&self, network: &str) -> Result<bool, Fault> {
+        let mut ports = self.list_all::<Port>().await?;
         ports.retain(|port| port.network_id == network);
-        let mut floating_ips = self.all::<FloatingIp>().await?;
+        let mut floating_ips = self.list_all::<FloatingIp>().await?;
         floating_ips.retain(|floating_ip| floating_ip.external_network_id == network);
-        let has_others = ports.iter().any(|port| port.device_owner != owners::FLOATING_IP);
-        if has_others || floating_ips.iter().any(|floating_ip| !floating_ip.port_id.is_empty()) {
+        let has_other_ports = ports.iter().any(|port| port.device_owner != owners::FLOATING_IP);
+        if has_other_ports || floating_ips.iter().any(|floating_ip| !floating_ip.port_id.is_empty()) {
             return Ok(false);
         }
-        let call = Call { api: self.api, visit: self.visit, expected: 0 };
+        let call = Call { api: self.api, context: self.context, expected_version: 0 };
         for floating_ip in floating_ips {
             FloatingIp::delete(&call, floating_ip.id).await?;
         }
@@ -80,32 +85,33 @@ impl Call<'_> {
 }
 
 async fn remove(call: &Call<'_>, network: String) -> Result<(), Fault> {
-    let request = DeleteNetworkRequest { project: String::new(), network, expected_version: call.expected };
-    call.api.delete_network(call.visit.request(request)).await?;
+    let request =
+        DeleteNetworkRequest { project: String::new(), network, expected_version: call.expected_version };
+    call.api.delete_network(call.context.request(request)).await?;
     Ok(())
 }
 
-/// What kind of network it is, and its number there.
-fn provided(network: &Network) -> (&'static str, Value) {
+/// Returns the network type and segmentation ID.
+fn provider_attributes(network: &Network) -> (&'static str, Value) {
     match (network.physical_network.is_empty(), network.vlan_id) {
-        (true, _) => (OWN, network.vni.into()),
+        (true, _) => (VXLAN, network.vni.into()),
         (false, 0) => (FLAT, Value::Null),
         (false, vlan) => (VLAN, vlan.into()),
     }
 }
 
 impl Resource for Network {
-    const ONE: &'static str = "network";
-    const ALL: &'static str = "networks";
-    const MISSING: &'static str = "NetworkNotFound";
-    type Around = ();
+    const SINGULAR: &'static str = "network";
+    const PLURAL: &'static str = "networks";
+    const NOT_FOUND: &'static str = "NetworkNotFound";
+    type Related = ();
 
     fn common(&self) -> Common<'_> {
         common!(self)
     }
 
-    fn own(&self, _around: &(), is_operator: bool) -> Value {
-        let mut own = json!({
+    fn attributes(&self, _related: &(), is_operator: bool) -> Value {
+        let mut attributes = json!({
             "name": self.name,
             "admin_state_up": self.admin_state_up,
             "status": "ACTIVE",
@@ -123,52 +129,54 @@ impl Resource for Network {
             "qos_policy_id": null,
         });
         if is_operator {
-            let (kind, number) = provided(self);
-            own[KIND] = kind.into();
-            own[PHYSICAL] = said(&self.physical_network);
-            own[NUMBER] = number;
+            let (network_type, segmentation_id) = provider_attributes(self);
+            attributes[NETWORK_TYPE] = network_type.into();
+            attributes[PHYSICAL_NETWORK] = null_if_empty(&self.physical_network);
+            attributes[SEGMENTATION_ID] = segmentation_id;
         }
-        own
+        attributes
     }
 
-    async fn around(_call: &Call<'_>, _items: &[Self]) -> Result<(), Fault> {
+    async fn load_related(_call: &Call<'_>, _items: &[Self]) -> Result<(), Fault> {
         Ok(())
     }
 
     async fn page(call: &Call<'_>, page_token: String) -> Result<Page<Self>, Fault> {
         let request = ListNetworksRequest { page_token, ..ListNetworksRequest::default() };
-        let page = call.api.list_networks(call.visit.request(request)).await?.into_inner();
+        let page = call.api.list_networks(call.context.request(request)).await?.into_inner();
         Ok((page.networks, page.next_page_token))
     }
 
     async fn find(call: &Call<'_>, id: String) -> Result<Self, Fault> {
         let request = GetNetworkRequest { project: String::new(), network: id };
-        Ok(call.api.get_network(call.visit.request(request)).await?.into_inner())
+        Ok(call.api.get_network(call.context.request(request)).await?.into_inner())
     }
 
     async fn create(call: &Call<'_>, project: String, fields: Fields) -> Result<Self, Fault> {
-        let request = CreateNetworkRequest { project, spec: Some(wanted(fields)?), subnets: Vec::new() };
-        Ok(call.api.create_network(call.visit.request(request)).await?.into_inner())
+        let request = CreateNetworkRequest { project, spec: Some(parse_spec(fields)?), subnets: Vec::new() };
+        Ok(call.api.create_network(call.context.request(request)).await?.into_inner())
     }
 
     async fn update(call: &Call<'_>, id: String, fields: Fields) -> Result<Self, Fault> {
         let request = UpdateNetworkRequest {
             project: String::new(),
             network: id,
-            spec: Some(wanted(fields)?),
-            expected_version: call.expected,
+            spec: Some(parse_spec(fields)?),
+            expected_version: call.expected_version,
         };
-        Ok(call.api.update_network(call.visit.request(request)).await?.into_inner())
+        Ok(call.api.update_network(call.context.request(request)).await?.into_inner())
     }
 
-    /// As in Neutron, floating IPs that nobody has go with their network.
+    /// As in Neutron, unassociated floating IPs are deleted with their network.
     async fn delete(call: &Call<'_>, id: String) -> Result<(), Fault> {
         match remove(call, id.clone()).await {
-            Err(fault) if fault.is(StatusCode::CONFLICT) => match call.clear_out(&id).await? {
-                true => remove(call, id).await,
-                false => Err(fault),
-            },
-            removed => removed,
+            Err(fault) if fault.has_status(StatusCode::CONFLICT) => {
+                match call.release_unused_floating_ips(&id).await? {
+                    true => remove(call, id).await,
+                    false => Err(fault),
+                }
+            }
+            result => result,
         }
     }
 }

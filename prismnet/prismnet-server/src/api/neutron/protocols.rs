@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{fault::Fault, views::note};
 
-/// A protocol that has two names is shown by the first one.
+/// A protocol with two names is rendered with the first.
 const NAMES: [(&str, u32); 25] = [
     ("hopopt", 0),
     ("icmp", 1),
@@ -34,51 +34,52 @@ const NAMES: [(&str, u32); 25] = [
     ("ip", 0),
 ];
 const ANY: &str = "any";
-/// The field, and the note of a protocol that was told by its number.
+/// The attribute's name. Also the key of the note that marks a protocol as given by number.
 pub(super) const PROTOCOL: &str = "protocol";
 
-fn word(told: &Value) -> String {
-    told.as_str().map_or_else(|| told.to_string(), str::to_ascii_lowercase)
+fn lowercase_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_ascii_lowercase)
 }
 
-/// The number of a protocol; `None`: all protocols.
-pub(super) fn read(told: &Value) -> Result<Option<u32>, Fault> {
-    let word = word(told);
-    if told.is_null() || word == ANY || word.is_empty() {
+/// Parses a protocol name or number. `None` means all protocols.
+pub(super) fn parse(value: &Value) -> Result<Option<u32>, Fault> {
+    let text = lowercase_text(value);
+    if value.is_null() || text == ANY || text.is_empty() {
         return Ok(None);
     }
-    let named = NAMES.iter().find(|(name, _)| *name == word).map(|(_, number)| *number);
-    let number = named.or_else(|| word.parse::<u8>().ok().map(u32::from));
+    let by_name = NAMES.iter().find(|(name, _)| *name == text).map(|(_, number)| *number);
+    let number = by_name.or_else(|| text.parse::<u8>().ok().map(u32::from));
     let names = || NAMES.map(|(name, _)| name).join(", ");
-    let words = || {
+    let message = || {
         format!(
-            "Security group rule protocol {word} not supported. Only protocol values {ANY}, {} and integer \
+            "Security group rule protocol {text} not supported. Only protocol values {ANY}, {} and integer \
              representations [0 to 255] are supported.",
             names()
         )
     };
-    number.map(Some).ok_or_else(|| Fault::invalid(words()))
+    number.map(Some).ok_or_else(|| Fault::invalid(message()))
 }
 
-/// What is noted of a rule whose protocol was told by its number, if it was.
-pub(super) fn noted(told: &Value) -> Option<Notes> {
-    let number: u8 = word(told).parse().ok()?;
+/// Returns the note to store if the client gave the protocol as a number.
+pub(super) fn numeric_note(value: &Value) -> Option<Notes> {
+    let number: u8 = lowercase_text(value).parse().ok()?;
     let note = Note { name: PROTOCOL.to_owned(), value: number.to_string() };
     Some(Notes { tags: None, others: vec![note] })
 }
 
-/// The protocol of a rule as it was told: by its name, or by its number in a text. So it is if it has no name.
-pub(super) fn show(rule: &Rule) -> Value {
+/// Renders a rule's protocol as the client gave it: as a name, or as a number in a string. A protocol without
+/// a name is always a number.
+pub(super) fn render(rule: &Rule) -> Value {
     let Some(protocol) = rule.protocol else { return Value::Null };
     let number = protocol.to_string();
-    let named = NAMES.iter().find(|(_, known)| *known == protocol);
-    match named {
+    let entry = NAMES.iter().find(|(_, candidate)| *candidate == protocol);
+    match entry {
         Some((name, _)) if note(rule.notes.as_ref(), PROTOCOL) != Some(number.as_str()) => json!(name),
         _ => json!(number),
     }
 }
 
-/// Whether ports of a rule are types and codes.
+/// Returns whether the protocol is ICMP or ICMPv6, whose rules hold a type and code instead of ports.
 pub(super) fn is_icmp(number: u32) -> bool {
     matches!(number, 1 | 58)
 }
@@ -88,8 +89,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protocols_have_names_and_numbers() {
-        for (told, number, shown) in [
+    fn protocol_round_trips_as_name_or_number() {
+        for (value, number, rendered) in [
             (json!("TCP"), Some(6), "tcp"),
             (json!(17), Some(17), "17"),
             (json!("icmpv6"), Some(58), "ipv6-icmp"),
@@ -97,11 +98,12 @@ mod tests {
             (json!("any"), None, ""),
             (Value::Null, None, ""),
         ] {
-            let rule = Rule { protocol: read(&told).unwrap(), notes: noted(&told), ..Rule::default() };
-            assert_eq!((rule.protocol, show(&rule).as_str().unwrap_or_default()), (number, shown));
+            let rule =
+                Rule { protocol: parse(&value).unwrap(), notes: numeric_note(&value), ..Rule::default() };
+            assert_eq!((rule.protocol, render(&rule).as_str().unwrap_or_default()), (number, rendered));
         }
-        for wrong in [json!("bad_protocol_name"), json!(256), json!(-1)] {
-            assert!(read(&wrong).is_err(), "{wrong}");
+        for invalid in [json!("bad_protocol_name"), json!(256), json!(-1)] {
+            assert!(parse(&invalid).is_err(), "{invalid}");
         }
     }
 }

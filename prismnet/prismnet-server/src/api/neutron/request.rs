@@ -12,15 +12,15 @@ use photon_runtime::BudgetPermit;
 
 use super::{Neutron, fault::Fault};
 
-/// What Neutron's clients write before the version that they mean.
+/// The prefix of the revision number in an `If-Match` header.
 const REVISION: &str = "revision_number=";
-/// The concurrent requests that all projects share.
+/// The limit on concurrent requests, shared by all projects.
 const REQUESTS_MAX: usize = 1_024;
 
-/// A request of somebody who has logged in.
+/// The context of an authenticated request.
 #[derive(Debug)]
 pub(super) struct RequestContext {
-    about: openstack::RequestContext,
+    inner: openstack::RequestContext,
     if_match: String,
     _permit: BudgetPermit<String>,
 }
@@ -29,7 +29,7 @@ impl Deref for RequestContext {
     type Target = openstack::RequestContext;
 
     fn deref(&self) -> &openstack::RequestContext {
-        &self.about
+        &self.inner
     }
 }
 
@@ -39,24 +39,24 @@ impl FromRequestParts<Neutron> for RequestContext {
     async fn from_request_parts(parts: &mut Parts, neutron: &Neutron) -> Result<Self, Response> {
         let if_match = parts.headers.get(IF_MATCH).and_then(|value| value.to_str().ok());
         let if_match = if_match.unwrap_or_default().to_owned();
-        let about = openstack::RequestContext::read(parts, &neutron.keystone)
+        let inner = openstack::RequestContext::read(parts, &neutron.keystone)
             .await
             .map_err(IntoResponse::into_response)?;
         // Operators have a share of their own.
-        let project = if about.is_operator() { "" } else { about.project() };
+        let project = if inner.is_operator() { "" } else { inner.project() };
         let Some(permit) = neutron.requests.try_acquire_share(project.to_owned(), REQUESTS_MAX) else {
             let message = "The project has too many concurrent requests; try again.".to_owned();
             return Err(Fault(StatusCode::TOO_MANY_REQUESTS, "TooManyRequests", message).into_response());
         };
-        Ok(Self { about, if_match, _permit: permit })
+        Ok(Self { inner, if_match, _permit: permit })
     }
 }
 
 impl RequestContext {
-    /// The only version that the request is meant for; 0: any.
-    pub(super) fn expected(&self) -> Result<u64, Fault> {
-        let Some((_, behind)) = self.if_match.split_once(REVISION) else { return Ok(0) };
-        let digits = behind.trim_end_matches('"');
+    /// Returns the version required by `If-Match`, or 0 for any version.
+    pub(super) fn expected_version(&self) -> Result<u64, Fault> {
+        let Some((_, suffix)) = self.if_match.split_once(REVISION) else { return Ok(0) };
+        let digits = suffix.trim_end_matches('"');
         digits.parse().map_err(|_error| {
             Fault::invalid(format!("Bad if-match request: {digits:?} is not the number of a revision."))
         })

@@ -19,46 +19,49 @@ use super::{
 };
 use crate::api::Api;
 
-/// Times that a change is put together anew, because somebody has changed the same thing.
+/// The number of attempts at a read-modify-write update that meets conflicts.
 const ATTEMPTS_MAX: u32 = 20;
 
-/// A call of the gRPC API, in the name of whoever has sent a request to this one.
+/// The context for calling the gRPC API on behalf of a Neutron client.
 #[derive(Debug)]
 pub(super) struct Call<'a> {
     pub(super) api: &'a Api,
-    pub(super) visit: &'a RequestContext,
-    /// The version that is to be changed; 0: whichever there is.
-    pub(super) expected: u64,
+    pub(super) context: &'a RequestContext,
+    /// The version that the resource must have, or 0 for any.
+    pub(super) expected_version: u64,
 }
 
-/// A part of a list, and where the next one begins.
+/// One page of items and the next page's token.
 pub(super) type Page<R> = (Vec<R>, String);
 
-/// Things of a kind, which are messages of the gRPC API.
+/// A Neutron resource type, implemented on its gRPC message.
 pub(super) trait Resource: Default + Send + Sync + 'static {
-    /// What Neutron calls one.
-    const ONE: &'static str;
-    /// And several.
-    const ALL: &'static str;
-    /// The error when there is none with an id.
-    const MISSING: &'static str;
-    /// What has to be known of others to show one.
-    type Around: Default + Send + Sync;
+    /// The JSON key for one resource.
+    const SINGULAR: &'static str;
+    /// The JSON key for a list of resources.
+    const PLURAL: &'static str;
+    /// The exception name for an unknown ID.
+    const NOT_FOUND: &'static str;
+    /// The state of other resources that is needed to render this one.
+    type Related: Default + Send + Sync;
 
     fn common(&self) -> Common<'_>;
 
-    /// The fields that only this kind has. Some are for operators.
-    fn own(&self, around: &Self::Around, is_operator: bool) -> Value;
+    /// Renders the attributes specific to this type. Some are visible only to operators.
+    fn attributes(&self, related: &Self::Related, is_operator: bool) -> Value;
 
-    /// Reads what has to be known of others to show these.
-    fn around(call: &Call<'_>, items: &[Self]) -> impl Future<Output = Result<Self::Around, Fault>> + Send;
+    /// Loads the related state needed to render `items`.
+    fn load_related(
+        call: &Call<'_>,
+        items: &[Self],
+    ) -> impl Future<Output = Result<Self::Related, Fault>> + Send;
 
-    /// A part of all that there are for the caller.
+    /// Lists one page of the resources visible to the caller.
     fn page(call: &Call<'_>, page_token: String) -> impl Future<Output = Result<Page<Self>, Fault>> + Send;
 
     fn find(call: &Call<'_>, id: String) -> impl Future<Output = Result<Self, Fault>> + Send;
 
-    /// Creates one in a project; empty: that of the caller.
+    /// Creates a resource in `project`, or in the caller's project if that is empty.
     fn create(
         call: &Call<'_>,
         project: String,
@@ -75,141 +78,146 @@ pub(super) trait Resource: Default + Send + Sync + 'static {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(neutron: &'a Neutron, visit: &'a RequestContext) -> Result<Self, Fault> {
-        Ok(Self { api: &neutron.api, visit, expected: visit.expected()? })
+    pub(super) fn new(neutron: &'a Neutron, context: &'a RequestContext) -> Result<Self, Fault> {
+        Ok(Self { api: &neutron.api, context, expected_version: context.expected_version()? })
     }
 
-    /// All that there are of a kind for the caller.
-    pub(super) async fn all<R: Resource>(&self) -> Result<Vec<R>, Fault> {
-        let (mut all, mut page_token) = (Vec::new(), String::new());
+    /// Lists all resources of a type that are visible to the caller.
+    pub(super) async fn list_all<R: Resource>(&self) -> Result<Vec<R>, Fault> {
+        let mut items = Vec::new();
+        let mut page_token = String::new();
         loop {
             let (page, next) = R::page(self, page_token).await?;
-            all.extend(page);
+            items.extend(page);
             if next.is_empty() {
-                return Ok(all);
+                return Ok(items);
             }
             page_token = next;
         }
     }
 
-    /// One with an id from a path. Names are none: clients ask for those by lists.
+    /// Gets a resource by the ID in a path. Names are not accepted: clients look those up with list filters.
     pub(super) async fn find<R: Resource>(&self, id: &str) -> Result<R, Fault> {
-        R::find(self, id_of::<R>(id)?).await
+        R::find(self, parse_id::<R>(id)?).await
     }
 
-    /// Changes something by what it is now, in the form of a request, and begins anew if somebody was first.
-    pub(super) async fn amend<R: Resource>(
+    /// Reads a resource and applies the update that `change` derives from it. Retries if the resource changes
+    /// in between.
+    pub(super) async fn read_modify_write<R: Resource>(
         &self,
         id: &str,
         change: impl Fn(&R) -> Value + Send + Sync,
     ) -> Result<R, Fault> {
         for _ in 0..ATTEMPTS_MAX {
-            let found = self.find::<R>(id).await?;
-            let fields = Fields::new(R::ONE, change(&found))?;
-            let call = Call { api: self.api, visit: self.visit, expected: found.common().version };
-            match R::update(&call, found.common().id.to_owned(), fields).await {
-                Err(fault) if fault.is(StatusCode::PRECONDITION_FAILED) => {}
+            let current = self.find::<R>(id).await?;
+            let fields = Fields::new(R::SINGULAR, change(&current))?;
+            let call =
+                Call { api: self.api, context: self.context, expected_version: current.common().version };
+            match R::update(&call, current.common().id.to_owned(), fields).await {
+                Err(fault) if fault.has_status(StatusCode::PRECONDITION_FAILED) => {}
                 updated => return updated,
             }
         }
         Err(Fault::contended())
     }
 
-    async fn shown<R: Resource>(&self, items: &[R]) -> Result<Vec<Value>, Fault> {
-        let around = R::around(self, items).await?;
-        let is_operator = self.visit.is_operator();
-        Ok(items.iter().map(|item| whole(item, &around, is_operator)).collect())
+    async fn render_all<R: Resource>(&self, items: &[R]) -> Result<Vec<Value>, Fault> {
+        let related = R::load_related(self, items).await?;
+        let is_operator = self.context.is_operator();
+        Ok(items.iter().map(|item| render_resource(item, &related, is_operator)).collect())
     }
 
-    /// One of a kind, as it is shown.
-    pub(super) async fn answer<R: Resource>(&self, item: R) -> Result<Answer, Fault> {
-        let shown = self.shown(&[item]).await?.pop().unwrap_or_default();
-        Ok(one(R::ONE, shown, &self.visit.query))
+    /// Renders one resource as a response.
+    pub(super) async fn respond<R: Resource>(&self, item: R) -> Result<Answer, Fault> {
+        let rendered = self.render_all(&[item]).await?.pop().unwrap_or_default();
+        Ok(one(R::SINGULAR, rendered, &self.context.query))
     }
 }
 
-/// All that is shown of something.
-pub(super) fn whole<R: Resource>(item: &R, around: &R::Around, is_operator: bool) -> Value {
-    item.common().with(item.own(around, is_operator))
+/// Renders a resource's common and type-specific attributes.
+pub(super) fn render_resource<R: Resource>(item: &R, related: &R::Related, is_operator: bool) -> Value {
+    item.common().render_with(item.attributes(related, is_operator))
 }
 
-/// An id from a path.
-pub(super) fn id_of<R: Resource>(text: &str) -> Result<String, Fault> {
-    let missing = |_error| Fault::missing(R::MISSING, &format!("{} {text}", R::ONE));
+/// Parses the ID in a path. A malformed ID gives the resource's 404 error.
+pub(super) fn parse_id<R: Resource>(text: &str) -> Result<String, Fault> {
+    let missing = |_error| Fault::not_found(R::NOT_FOUND, &format!("{} {text}", R::SINGULAR));
     Uuid::try_parse(text).map(|id| id.to_string()).map_err(missing)
 }
 
 pub(super) async fn list<R: Resource>(
     State(neutron): State<Neutron>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let items = call.shown(&call.all::<R>().await?).await?;
-    let example = whole(&R::default(), &R::Around::default(), true);
-    filters::list(R::ALL, items, &example, (&visit.url, &visit.query))
+    let call = Call::new(&neutron, &context)?;
+    let resources = call.list_all::<R>().await?;
+    let items = call.render_all(&resources).await?;
+    let example = render_resource(&R::default(), &R::Related::default(), true);
+    filters::list(R::PLURAL, items, &example, (&context.url, &context.query))
 }
 
-/// Of several at once, all are created or none: those before one that is refused are deleted again.
+/// Creates one or more resources. If one item of a bulk request fails, the earlier ones are deleted again.
 pub(super) async fn create<R: Resource>(
     State(neutron): State<Neutron>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let (objects, are_several) = fields::wanted((R::ONE, R::ALL), &body)?;
-    let mut made: Vec<R> = Vec::new();
+    let call = Call::new(&neutron, &context)?;
+    let (objects, is_bulk) = fields::parse_create_body((R::SINGULAR, R::PLURAL), &body)?;
+    let mut items: Vec<R> = Vec::new();
     for fields in objects {
         match create_one(&call, fields).await {
-            Ok(item) => made.push(item),
+            Ok(item) => items.push(item),
             Err(fault) => {
-                for item in &made {
-                    // Whatever becomes of it, the client is told why not all are there.
+                for item in &items {
+                    // Ignore rollback errors, so that the client gets the original error.
                     drop(R::delete(&call, item.common().id.to_owned()).await);
                 }
                 return Err(fault);
             }
         }
     }
-    if are_several {
+    if is_bulk {
         let mut document = Map::new();
-        document.insert(R::ALL.to_owned(), call.shown(&made).await?.into());
+        document.insert(R::PLURAL.to_owned(), call.render_all(&items).await?.into());
         return Ok(Answer(StatusCode::CREATED, document.into()));
     }
-    call.answer(made.pop().unwrap_or_default()).await.map(created)
+    call.respond(items.pop().unwrap_or_default()).await.map(created)
 }
 
 async fn create_one<R: Resource>(call: &Call<'_>, mut fields: Fields) -> Result<R, Fault> {
-    let named = fields::project(&mut fields)?;
-    let project = if named.is_empty() { call.visit.project().to_owned() } else { named };
+    let requested = fields::take_project(&mut fields)?;
+    let project = if requested.is_empty() { call.context.project().to_owned() } else { requested };
     R::create(call, project, fields).await
 }
 
 pub(super) async fn show<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    call.answer(call.find::<R>(&id).await?).await
+    let call = Call::new(&neutron, &context)?;
+    call.respond(call.find::<R>(&id).await?).await
 }
 
 pub(super) async fn update<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let fields = Fields::read(R::ONE, &body)?;
-    call.answer(R::update(&call, id_of::<R>(&id)?, fields).await?).await
+    let call = Call::new(&neutron, &context)?;
+    let fields = Fields::read(R::SINGULAR, &body)?;
+    let updated = R::update(&call, parse_id::<R>(&id)?, fields).await?;
+    call.respond(updated).await
 }
 
 pub(super) async fn delete<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    R::delete(&call, id_of::<R>(&id)?).await?;
+    let call = Call::new(&neutron, &context)?;
+    R::delete(&call, parse_id::<R>(&id)?).await?;
     Ok(StatusCode::NO_CONTENT)
 }

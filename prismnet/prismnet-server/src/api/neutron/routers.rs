@@ -15,81 +15,81 @@ use prismnet_proto::v1::{
 };
 use serde_json::{Value, json};
 
-pub(super) use self::interfaces::{connect, disconnect, route, unroute};
+pub(super) use self::interfaces::{add_extra_routes, add_interface, remove_extra_routes, remove_interface};
 use super::{
     fault::Fault,
     fields::Fields,
     resource::{Call, Page, Resource},
-    subnets::wanted_routes,
+    subnets::parse_routes,
     views::{Common, ZONE, common, routes},
 };
 
-const OUTSIDE: &str = "external_gateway_info";
+const GATEWAY_INFO: &str = "external_gateway_info";
 
-/// Reads what a client wants of a router.
-fn wanted(mut fields: Fields) -> Result<RouterSpec, Fault> {
+fn parse_spec(mut fields: Fields) -> Result<RouterSpec, Fault> {
     let spec = RouterSpec {
         name: fields.text("name")?,
         description: fields.text("description")?,
         admin_state_up: fields.flag("admin_state_up")?,
-        routes: wanted_routes(&mut fields, "routes")?,
-        ..outside(&mut fields)?
+        routes: parse_routes(&mut fields, "routes")?,
+        ..parse_gateway_info(&mut fields)?
     };
     let spec = RouterSpec { notes: fields.notes(&[])?, ..spec };
     fields.end().map(|()| spec)
 }
 
-/// Where the router is to lead. Null, or an object that names no network, stands for nowhere.
-fn outside(fields: &mut Fields) -> Result<RouterSpec, Fault> {
-    let Some(told) = fields.take(OUTSIDE) else { return Ok(RouterSpec::default()) };
-    let mut told = Fields::new(OUTSIDE, if told.is_null() { json!({}) } else { told })?;
-    let mut addresses = told.list("external_fixed_ips", "external_fixed_ip")?;
+/// Parses the external gateway. `null` or an object without a network clears it.
+fn parse_gateway_info(fields: &mut Fields) -> Result<RouterSpec, Fault> {
+    let Some(gateway) = fields.take(GATEWAY_INFO) else { return Ok(RouterSpec::default()) };
+    let mut gateway = Fields::new(GATEWAY_INFO, if gateway.is_null() { json!({}) } else { gateway })?;
+    let mut addresses = gateway.list("external_fixed_ips", "external_fixed_ip")?;
     let address = match addresses.first_mut() {
-        // Its subnet is that which has the address.
-        Some(wanted) => wanted.said("ip_address")?,
+        // `subnet_id` is ignored, because the address determines the subnet.
+        Some(fixed_ip) => fixed_ip.non_empty_text("ip_address")?,
         None => None,
     };
     let spec = RouterSpec {
-        external_network: Some(told.text("network_id")?.unwrap_or_default()),
+        external_network: Some(gateway.text("network_id")?.unwrap_or_default()),
         external_address: address,
-        snat: told.flag("enable_snat")?,
+        snat: gateway.flag("enable_snat")?,
         ..RouterSpec::default()
     };
-    told.take("qos_policy_id");
-    told.end().map(|()| spec)
+    gateway.take("qos_policy_id");
+    gateway.end().map(|()| spec)
 }
 
-/// The subnet that has an address.
-fn subnet_of<'a>(subnets: &'a [Subnet], address: &str) -> Option<&'a str> {
+/// Returns the ID of the subnet that contains `address`.
+fn containing_subnet<'a>(subnets: &'a [Subnet], address: &str) -> Option<&'a str> {
     let address: IpAddr = address.parse().ok()?;
-    let has = |subnet: &&Subnet| subnet.cidr.parse().is_ok_and(|cidr: IpNet| cidr.contains(&address));
-    subnets.iter().find(has).map(|subnet| subnet.id.as_str())
+    let contains_address =
+        |subnet: &&Subnet| subnet.cidr.parse().is_ok_and(|cidr: IpNet| cidr.contains(&address));
+    subnets.iter().find(contains_address).map(|subnet| subnet.id.as_str())
 }
 
 impl Resource for Router {
-    const ONE: &'static str = "router";
-    const ALL: &'static str = "routers";
-    const MISSING: &'static str = "RouterNotFound";
-    /// The subnets of external networks, by the ids of these.
-    type Around = BTreeMap<String, Vec<Subnet>>;
+    const SINGULAR: &'static str = "router";
+    const PLURAL: &'static str = "routers";
+    const NOT_FOUND: &'static str = "RouterNotFound";
+    /// Subnets by external network ID.
+    type Related = BTreeMap<String, Vec<Subnet>>;
 
     fn common(&self) -> Common<'_> {
         common!(self)
     }
 
-    fn own(&self, subnets: &Self::Around, _is_operator: bool) -> Value {
+    fn attributes(&self, subnets: &Self::Related, _is_operator: bool) -> Value {
         let subnets = subnets.get(&self.external_network_id).map(Vec::as_slice).unwrap_or_default();
         let address = &self.external_address;
-        let outside = json!({
+        let gateway_info = json!({
             "network_id": self.external_network_id,
             "enable_snat": self.snat,
-            "external_fixed_ips": [{ "subnet_id": subnet_of(subnets, address), "ip_address": address }],
+            "external_fixed_ips": [{ "subnet_id": containing_subnet(subnets, address), "ip_address": address }],
         });
         json!({
             "name": self.name,
             "admin_state_up": self.admin_state_up,
             "status": "ACTIVE",
-            OUTSIDE: if self.external_network_id.is_empty() { Value::Null } else { outside },
+            GATEWAY_INFO: if self.external_network_id.is_empty() { Value::Null } else { gateway_info },
             "routes": routes(&self.routes),
             "distributed": true,
             "ha": false,
@@ -99,13 +99,13 @@ impl Resource for Router {
         })
     }
 
-    async fn around(call: &Call<'_>, items: &[Self]) -> Result<Self::Around, Fault> {
-        let mut subnets = Self::Around::new();
+    async fn load_related(call: &Call<'_>, items: &[Self]) -> Result<Self::Related, Fault> {
+        let mut subnets = Self::Related::new();
         let networks: BTreeSet<&str> =
             items.iter().map(|router| router.external_network_id.as_str()).collect();
         for network in networks.into_iter().filter(|id| !id.is_empty()) {
             let request = ListSubnetsRequest { network: network.to_owned(), ..ListSubnetsRequest::default() };
-            let page = call.api.list_subnets(call.visit.request(request)).await?.into_inner();
+            let page = call.api.list_subnets(call.context.request(request)).await?.into_inner();
             subnets.insert(network.to_owned(), page.subnets);
         }
         Ok(subnets)
@@ -113,34 +113,37 @@ impl Resource for Router {
 
     async fn page(call: &Call<'_>, page_token: String) -> Result<Page<Self>, Fault> {
         let request = ListRoutersRequest { page_token, ..ListRoutersRequest::default() };
-        let page = call.api.list_routers(call.visit.request(request)).await?.into_inner();
+        let page = call.api.list_routers(call.context.request(request)).await?.into_inner();
         Ok((page.routers, page.next_page_token))
     }
 
     async fn find(call: &Call<'_>, id: String) -> Result<Self, Fault> {
         let request = GetRouterRequest { project: String::new(), router: id };
-        Ok(call.api.get_router(call.visit.request(request)).await?.into_inner())
+        Ok(call.api.get_router(call.context.request(request)).await?.into_inner())
     }
 
     async fn create(call: &Call<'_>, project: String, fields: Fields) -> Result<Self, Fault> {
-        let request = CreateRouterRequest { project, spec: Some(wanted(fields)?), subnets: Vec::new() };
-        Ok(call.api.create_router(call.visit.request(request)).await?.into_inner())
+        let request = CreateRouterRequest { project, spec: Some(parse_spec(fields)?), subnets: Vec::new() };
+        Ok(call.api.create_router(call.context.request(request)).await?.into_inner())
     }
 
     async fn update(call: &Call<'_>, id: String, fields: Fields) -> Result<Self, Fault> {
         let request = UpdateRouterRequest {
             project: String::new(),
             router: id,
-            spec: Some(wanted(fields)?),
-            expected_version: call.expected,
+            spec: Some(parse_spec(fields)?),
+            expected_version: call.expected_version,
         };
-        Ok(call.api.update_router(call.visit.request(request)).await?.into_inner())
+        Ok(call.api.update_router(call.context.request(request)).await?.into_inner())
     }
 
     async fn delete(call: &Call<'_>, id: String) -> Result<(), Fault> {
-        let request =
-            DeleteRouterRequest { project: String::new(), router: id, expected_version: call.expected };
-        call.api.delete_router(call.visit.request(request)).await?;
+        let request = DeleteRouterRequest {
+            project: String::new(),
+            router: id,
+            expected_version: call.expected_version,
+        };
+        call.api.delete_router(call.context.request(request)).await?;
         Ok(())
     }
 }

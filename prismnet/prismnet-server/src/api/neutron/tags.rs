@@ -1,4 +1,4 @@
-//! `/tags` of whatever can have some.
+//! `/tags` of the resources that support tags.
 
 use axum::{
     body::Bytes,
@@ -21,94 +21,97 @@ const TAGS: &str = "tags";
 
 impl Call<'_> {
     async fn tags<R: Resource>(&self, id: &str) -> Result<Vec<String>, Fault> {
-        let found = self.find::<R>(id).await?;
-        Ok(views::tags(found.common().notes).to_vec())
+        let resource = self.find::<R>(id).await?;
+        Ok(views::tags(resource.common().notes).to_vec())
     }
 
-    /// Has something have what `change` makes of its tags; returns them.
-    async fn retag<R: Resource>(
+    /// Applies `change` to a resource's tags and returns the new tags.
+    async fn update_tags<R: Resource>(
         &self,
         id: &str,
         change: impl Fn(&mut Vec<String>) + Send + Sync,
     ) -> Result<Vec<String>, Fault> {
-        let retagged = |found: &R| {
-            let mut tags = views::tags(found.common().notes).to_vec();
+        let build_update = |resource: &R| {
+            let mut tags = views::tags(resource.common().notes).to_vec();
             change(&mut tags);
             json!({ TAGS: tags })
         };
-        let updated = self.amend::<R>(id, retagged).await?;
+        let updated = self.read_modify_write::<R>(id, build_update).await?;
         Ok(views::tags(updated.common().notes).to_vec())
     }
 }
 
-fn missing(tag: &str) -> Fault {
-    Fault::missing("TagNotFound", &format!("Tag {tag}"))
+fn tag_not_found(tag: &str) -> Fault {
+    Fault::not_found("TagNotFound", &format!("Tag {tag}"))
 }
 
-fn answer(tags: &[String]) -> Answer {
+fn tags_response(tags: &[String]) -> Answer {
     Answer(StatusCode::OK, json!({ TAGS: tags }))
 }
 
 pub(super) async fn list<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<Answer, Fault> {
-    Ok(answer(&Call::new(&neutron, &visit)?.tags::<R>(&id).await?))
+    let call = Call::new(&neutron, &context)?;
+    let tags = call.tags::<R>(&id).await?;
+    Ok(tags_response(&tags))
 }
 
 pub(super) async fn replace<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let wanted = Fields::whole(TAGS, &body)?.texts(TAGS)?.unwrap_or_default();
-    let retagged = Call::new(&neutron, &visit)?.retag::<R>(&id, |tags| tags.clone_from(&wanted)).await?;
-    Ok(answer(&retagged))
+    let requested = Fields::whole(TAGS, &body)?.texts(TAGS)?.unwrap_or_default();
+    let updated =
+        Call::new(&neutron, &context)?.update_tags::<R>(&id, |tags| tags.clone_from(&requested)).await?;
+    Ok(tags_response(&updated))
 }
 
 pub(super) async fn clear<R: Resource>(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    Call::new(&neutron, &visit)?.retag::<R>(&id, Vec::clear).await?;
+    Call::new(&neutron, &context)?.update_tags::<R>(&id, Vec::clear).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) async fn show<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let tags = Call::new(&neutron, &visit)?.tags::<R>(&id).await?;
-    if tags.contains(&tag) { Ok(StatusCode::NO_CONTENT) } else { Err(missing(&tag)) }
+    let tags = Call::new(&neutron, &context)?.tags::<R>(&id).await?;
+    if tags.contains(&tag) { Ok(StatusCode::NO_CONTENT) } else { Err(tag_not_found(&tag)) }
 }
 
 pub(super) async fn add<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
     let add = |tags: &mut Vec<String>| {
         if !tags.contains(&tag) {
             tags.push(tag.clone());
         }
     };
-    Call::new(&neutron, &visit)?.retag::<R>(&id, add).await?;
+    Call::new(&neutron, &context)?.update_tags::<R>(&id, add).await?;
     Ok(StatusCode::CREATED)
 }
 
 pub(super) async fn remove<R: Resource>(
     State(neutron): State<Neutron>,
     Path((id, tag)): Path<(String, String)>,
-    visit: RequestContext,
+    context: RequestContext,
 ) -> Result<StatusCode, Fault> {
-    let call = Call::new(&neutron, &visit)?;
+    let call = Call::new(&neutron, &context)?;
     if !call.tags::<R>(&id).await?.contains(&tag) {
-        return Err(missing(&tag));
+        return Err(tag_not_found(&tag));
     }
-    call.retag::<R>(&id, |tags| tags.retain(|own| *own != tag)).await?;
+    call.update_tags::<R>(&id, |tags| tags.retain(|existing| *existing != tag)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,4 +1,4 @@
-//! Requests as Neutron's clients send them, and their answers.
+//! Tests of the Neutron API, with requests as its clients send them.
 
 mod flows;
 mod refusals;
@@ -20,7 +20,7 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt as _;
 
-use super::{Neutron, OFFERS};
+use super::{CATALOG_ENTRIES, Neutron};
 use crate::{
     api::{Api, Peers},
     editor::{AddressCache, Editor},
@@ -29,67 +29,69 @@ use crate::{
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Neutron's API over stores of its own, without a machine.
-struct Site {
+/// The Neutron API over temporary stores, without a node.
+struct TestCloud {
     routes: Router,
     operator: Token,
-    /// Of the first project.
+    /// An editor of the default project.
     editor: Token,
     viewer: Token,
     /// An editor of another project.
-    stranger: Token,
-    _folder: TempDir,
+    other_editor: Token,
+    _dir: TempDir,
 }
 
-impl Site {
+impl TestCloud {
     async fn new() -> Self {
-        let folder = TempDir::new().unwrap();
+        let dir = TempDir::new().unwrap();
         let open = async |name: &str, namespace| {
-            let store = EmbeddedStore::open(&folder.path().join(name), namespace, TIMEOUT).await;
+            let store = EmbeddedStore::open(&dir.path().join(name), namespace, TIMEOUT).await;
             Arc::new(store.unwrap())
         };
-        let people = open("photon", photon_projects::NAMESPACE).await;
-        let known = ProjectsEditor::new(people.clone());
-        let other = known.create_project("other").await.unwrap().id;
+        let projects_store = open("photon", photon_projects::NAMESPACE).await;
+        let projects_editor = ProjectsEditor::new(projects_store.clone());
+        let other_project = projects_editor.create_project("other").await.unwrap().id;
         let project = || DEFAULT_PROJECT.to_owned();
-        let operator = known.create_token("ada", Grant::Admin).await.unwrap();
-        let editor = known.create_token("eve", Grant::Editor { project: project() }).await.unwrap();
-        let viewer = known.create_token("vic", Grant::Viewer { project: project() }).await.unwrap();
-        let stranger = known.create_token("max", Grant::Editor { project: other }).await.unwrap();
-        let projects = Projects::over(people);
-        let known = async {
-            while !matches!(projects.owner(&stranger.sha256_hex()), Ok(Some(_))) {
+        let operator = projects_editor.create_token("ada", Grant::Admin).await.unwrap();
+        let editor = projects_editor.create_token("eve", Grant::Editor { project: project() }).await.unwrap();
+        let viewer = projects_editor.create_token("vic", Grant::Viewer { project: project() }).await.unwrap();
+        let other_editor =
+            projects_editor.create_token("max", Grant::Editor { project: other_project }).await.unwrap();
+        let projects = Projects::over(projects_store);
+        let tokens_loaded = async {
+            while !matches!(projects.owner(&other_editor.sha256_hex()), Ok(Some(_))) {
                 sleep(Duration::from_millis(5)).await;
             }
         };
-        timeout(TIMEOUT, known).await.unwrap();
+        timeout(TIMEOUT, tokens_loaded).await.unwrap();
         let store = ServiceStore::over(open("prismnet", NAMESPACE).await);
-        let machines = Machines::follow(&store, keys::MACHINES, Arc::new(|_: &str| false));
+        let nodes = Machines::follow(&store, keys::NODES, Arc::new(|_: &str| false));
         let records = Editor::new(store.clone(), AddressCache::follow(&store));
         let api = Api {
             isolation: photon_runtime::feature_level::FeatureGate::open(),
             dns: photon_addresses::dns::Publisher::default(),
             tunnels: Arc::default(),
             editor: records,
-            machines,
+            nodes,
             projects: projects.clone(),
-            machine: None,
-            witness: None,
+            local_node: None,
+            data_plane: None,
             peers: Peers::default(),
         };
         let authenticator = Authenticator::default().with(Some(Arc::new(projects.clone())));
-        let keystone = Keystone::new(authenticator, projects, &OFFERS);
+        let keystone = Keystone::new(authenticator, projects, &CATALOG_ENTRIES);
         let routes = Neutron::new(&api, keystone).routes();
-        Self { routes, operator, editor, viewer, stranger, _folder: folder }
+        Self { routes, operator, editor, viewer, other_editor, _dir: dir }
     }
 
-    /// Sends a request, below `/v2.0` unless the path begins with a slash; returns the status, and the document or null.
-    async fn ask(&self, token: &Token, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
-        self.ask_if(token, method, path, (body, "*")).await
+    /// Sends a request and returns the status and the JSON body (or null). A relative path is below
+    /// `/network/v2.0/`.
+    async fn send(&self, token: &Token, method: &str, path: &str, body: Value) -> (StatusCode, Value) {
+        self.send_if_match(token, method, path, (body, "*")).await
     }
 
-    /// The same with a condition.
-    async fn ask_if(
+    /// Like [`Self::send`], with an `If-Match` header.
+    async fn send_if_match(
         &self,
         token: &Token,
         method: &str,
@@ -106,56 +108,54 @@ impl Site {
         (status, serde_json::from_slice(&body).unwrap_or_default())
     }
 
-    /// Sends a request, which has to succeed.
-    async fn done(&self, token: &Token, method: &str, path: &str, body: Value) -> Value {
-        let (status, document) = self.ask(token, method, path, body).await;
+    /// Sends a request and asserts that it succeeds.
+    async fn send_ok(&self, token: &Token, method: &str, path: &str, body: Value) -> Value {
+        let (status, document) = self.send(token, method, path, body).await;
         assert!(status.is_success(), "{method} {path}: {status} {document}");
         document
     }
 
     async fn get(&self, path: &str) -> Value {
-        self.done(&self.editor, "GET", path, Value::Null).await
+        self.send_ok(&self.editor, "GET", path, Value::Null).await
     }
 
     async fn put(&self, path: &str, body: Value) -> Value {
-        self.done(&self.editor, "PUT", path, body).await
+        self.send_ok(&self.editor, "PUT", path, body).await
     }
 
-    /// Creates something; returns it.
-    async fn create_by(&self, token: &Token, path: &str, kind: &str, wanted: Value) -> Value {
-        let created = self.done(token, "POST", path, json!({ kind: wanted })).await;
+    /// Creates a resource and returns its attributes.
+    async fn create_as(&self, token: &Token, path: &str, kind: &str, attributes: Value) -> Value {
+        let created = self.send_ok(token, "POST", path, json!({ kind: attributes })).await;
         created[kind].clone()
     }
 
-    /// The same as the editor.
-    async fn create(&self, path: &str, kind: &str, wanted: Value) -> Value {
-        self.create_by(&self.editor, path, kind, wanted).await
+    /// Creates a resource as the default project's editor.
+    async fn create(&self, path: &str, kind: &str, attributes: Value) -> Value {
+        self.create_as(&self.editor, path, kind, attributes).await
     }
 
-    /// A network with one subnet.
+    /// Creates a network with one subnet.
     async fn network(&self, name: &str, cidr: &str) -> (Value, Value) {
         let network = self.create("networks", "network", json!({ "name": name })).await;
-        let wanted = json!({ "network_id": id(&network), "ip_version": 4, "cidr": cidr });
-        let subnet = self.create("subnets", "subnet", wanted).await;
+        let attributes = json!({ "network_id": id(&network), "ip_version": 4, "cidr": cidr });
+        let subnet = self.create("subnets", "subnet", attributes).await;
         (network, subnet)
     }
 
-    /// An external network with one subnet.
-    async fn outside(&self) -> Value {
-        let wanted = json!({ "name": "public", "router:external": true });
-        let network = self.create_by(&self.operator, "networks", "network", wanted).await;
-        let wanted = json!({ "network_id": id(&network), "ip_version": 4, "cidr": "198.51.100.0/24" });
-        self.create_by(&self.operator, "subnets", "subnet", wanted).await;
+    /// Creates an external network with one subnet.
+    async fn external_network(&self) -> Value {
+        let attributes = json!({ "name": "public", "router:external": true });
+        let network = self.create_as(&self.operator, "networks", "network", attributes).await;
+        let attributes = json!({ "network_id": id(&network), "ip_version": 4, "cidr": "198.51.100.0/24" });
+        self.create_as(&self.operator, "subnets", "subnet", attributes).await;
         network
     }
 }
 
-/// The id of something.
 fn id(object: &Value) -> &str {
     object["id"].as_str().unwrap()
 }
 
-/// The ids in a list.
 fn ids(list: &Value) -> Vec<&str> {
     list.as_array().unwrap().iter().map(id).collect()
 }

@@ -4,26 +4,27 @@ use photon_projects::keystone::date;
 use prismnet_proto::v1::{Notes, Route};
 use serde_json::{Value, json};
 
-/// The only zone that there is.
+/// The only availability zone.
 pub(super) const ZONE: &str = "default";
 
-/// What does what it is for, and what does not.
+/// Values of the `status` attribute.
 pub(super) const ACTIVE: &str = "ACTIVE";
 pub(super) const DOWN: &str = "DOWN";
 
-/// What everything has.
+/// Neutron's standard attributes.
 #[derive(Debug)]
 pub(super) struct Common<'a> {
     pub(super) id: &'a str,
     pub(super) project: &'a str,
     pub(super) description: &'a str,
     pub(super) version: u64,
-    /// When it was created, and when it was changed last.
+    /// The creation and last update times.
     pub(super) times_unix_ms: [i64; 2],
     pub(super) notes: Option<&'a Notes>,
 }
 
-/// The common part of a message of the gRPC API. Their types share no trait. Those without notes say so.
+/// Extracts [`Common`] from a gRPC message. This is a macro because the message types share no trait. Pass
+/// `None` to omit the notes.
 macro_rules! common {
     ($message:expr, $notes:expr) => {
         $crate::api::neutron::views::Common {
@@ -42,11 +43,11 @@ macro_rules! common {
 pub(super) use common;
 
 impl Common<'_> {
-    /// With what only its kind has.
-    pub(super) fn with(&self, own: Value) -> Value {
+    /// Renders the standard attributes, merged with the type-specific ones.
+    pub(super) fn render_with(&self, specific: Value) -> Value {
         let time = |unix_ms: i64| format!("{}Z", date(u64::try_from(unix_ms).unwrap_or_default()));
         let [created, updated] = self.times_unix_ms.map(time);
-        let mut whole = json!({
+        let mut document = json!({
             "id": self.id,
             "tenant_id": self.project,
             "project_id": self.project,
@@ -56,10 +57,10 @@ impl Common<'_> {
             "updated_at": updated,
             "tags": tags(self.notes),
         });
-        if let (Value::Object(whole), Value::Object(mut own)) = (&mut whole, own) {
-            whole.append(&mut own);
+        if let (Value::Object(document), Value::Object(mut specific)) = (&mut document, specific) {
+            document.append(&mut specific);
         }
-        whole
+        document
     }
 }
 
@@ -67,14 +68,13 @@ pub(super) fn tags(notes: Option<&Notes>) -> &[String] {
     notes.and_then(|notes| notes.tags.as_ref()).map(|tags| tags.tags.as_slice()).unwrap_or_default()
 }
 
-/// A field that means nothing here, as it was noted.
+/// Returns an attribute that PrismNET stores for the client but does not interpret.
 pub(super) fn note<'a>(notes: Option<&'a Notes>, name: &str) -> Option<&'a str> {
     let notes = notes.map(|notes| notes.others.as_slice()).unwrap_or_default();
     notes.iter().find(|note| note.name == name).map(|note| note.value.as_str())
 }
 
-/// A text, or null if it is empty.
-pub(super) fn said(text: &str) -> Value {
+pub(super) fn null_if_empty(text: &str) -> Value {
     if text.is_empty() { Value::Null } else { text.into() }
 }
 

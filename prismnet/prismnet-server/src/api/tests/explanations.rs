@@ -1,20 +1,21 @@
-//! Who is told what stops packets.
+//! Tests of access to reachability analysis, traces and flow logs.
 
 use prismnet_proto::v1::explanations_client::ExplanationsClient;
 
 use super::*;
 
-fn ask(from: &str, to: &str) -> v1::WhyRequest {
-    let (from, to) = (from.to_owned(), to.to_owned());
+fn why_request(from: &str, to: &str) -> v1::WhyRequest {
+    let from = from.to_owned();
+    let to = to.to_owned();
     v1::WhyRequest { from, to, protocol: 6, port: 443, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn people_are_told_of_their_own_ports() {
+async fn why_covers_only_callers_own_ports() {
     let node = Node::start().await;
     let [(viewer, _), (eve, _), (max, _)] = &*MEMBERS;
     let mut explanations = ExplanationsClient::new(node.channel.clone());
-    node.network(eve, named("office"), "10.0.0.0/24").await.unwrap();
+    node.network(eve, network_named("office"), "10.0.0.0/24").await.unwrap();
     let mut ports = Vec::new();
     for name in ["web-1", "web-2"] {
         let spec = PortSpec { name: Some(name.to_owned()), ..PortSpec::default() };
@@ -27,26 +28,27 @@ async fn people_are_told_of_their_own_ports() {
         (eve, ports[0].id.as_str(), ports[1].id.as_str()),
         (&node.admin, ports[0].id.as_str(), address),
     ] {
-        let told = explanations.why(by(token, ask(from, to))).await.unwrap().into_inner();
-        assert_eq!(told.outcome(), v1::Outcome::Stopped);
-        // No machine is there to plug it in.
-        assert!(told.message.ends_with("port web-1 is not plugged in"), "{told:?}");
-        assert_eq!(told.remedy, ["plug", "web-1", "--namespace", "NAMESPACE"]);
+        let response = explanations.why(with_token(token, why_request(from, to))).await.unwrap().into_inner();
+        assert_eq!(response.outcome(), v1::Outcome::Stopped);
+        // The test has no node to attach the port to.
+        assert!(response.message.ends_with("port web-1 is not plugged in"), "{response:?}");
+        assert_eq!(response.remedy, ["plug", "web-1", "--namespace", "NAMESPACE"]);
     }
     for port in &ports {
-        let asked = explanations.why(by(max, ask(&port.id, "198.51.100.7"))).await;
-        assert_eq!(refused(asked).0, Code::NotFound);
+        let result = explanations.why(with_token(max, why_request(&port.id, "198.51.100.7"))).await;
+        assert_eq!(expect_error(result).0, Code::NotFound);
     }
-    let request = v1::WhyRequest { protocol: 47, ..ask("web-1", "web-2") };
-    let (code, why) = refused(explanations.why(by(eve, request)).await);
-    assert!(code == Code::InvalidArgument && why.starts_with("protocol: "), "{why}");
-    let flows = explanations.list_flows(by(viewer, v1::ListFlowsRequest::default())).await.unwrap();
+    let request = v1::WhyRequest { protocol: 47, ..why_request("web-1", "web-2") };
+    let (code, message) = expect_error(explanations.why(with_token(eve, request)).await);
+    assert!(code == Code::InvalidArgument && message.starts_with("protocol: "), "{message}");
+    let flows = explanations.list_flows(with_token(viewer, v1::ListFlowsRequest::default())).await.unwrap();
     assert!(flows.get_ref().records.is_empty() && !flows.get_ref().has_more);
-    let (from, to) = ("web-1".to_owned(), "web-2".to_owned());
+    let from = "web-1".to_owned();
+    let to = "web-2".to_owned();
     let request = v1::TraceRequest { from, to, protocol: 6, port: 443, ..Default::default() };
-    let (code, why) = refused(explanations.trace(by(&node.admin, request)).await);
-    assert!(code == Code::InvalidArgument && why.starts_with("from: "), "{why}");
-    let itself = explanations.why(by(eve, ask("web-1", "web-1"))).await;
-    assert_eq!(refused(itself).0, Code::InvalidArgument);
+    let (code, message) = expect_error(explanations.trace(with_token(&node.admin, request)).await);
+    assert!(code == Code::InvalidArgument && message.starts_with("from: "), "{message}");
+    let self_query = explanations.why(with_token(eve, why_request("web-1", "web-1"))).await;
+    assert_eq!(expect_error(self_query).0, Code::InvalidArgument);
     node.stop().await;
 }

@@ -6,16 +6,16 @@ use prismnet_proto::v1::{
 
 use super::*;
 
-fn rule(spec: v1::RuleSpec) -> v1::AddRulesRequest {
+fn add_rule_request(spec: v1::RuleSpec) -> v1::AddRulesRequest {
     v1::AddRulesRequest { security_group: "web".to_owned(), rules: vec![spec], ..Default::default() }
 }
 
-fn create(name: &str) -> v1::CreateSecurityGroupRequest {
+fn create_request(name: &str) -> v1::CreateSecurityGroupRequest {
     let spec = v1::SecurityGroupSpec { name: Some(name.to_owned()), ..Default::default() };
     v1::CreateSecurityGroupRequest { spec: Some(spec), ..Default::default() }
 }
 
-/// TCP to a port.
+/// Returns a rule for one TCP port.
 fn tcp(port: u32) -> v1::RuleSpec {
     v1::RuleSpec {
         protocol: Some(6),
@@ -26,16 +26,22 @@ fn tcp(port: u32) -> v1::RuleSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn group_has_the_rules_that_it_was_given() {
+async fn rules_can_be_added_listed_and_deleted() {
     let node = Node::start().await;
     let [_, (eve, _), (max, _)] = &*MEMBERS;
     let mut groups = SecurityGroupsClient::new(node.channel.clone());
-    let request = v1::CreateSecurityGroupRequest { rules: vec![tcp(443)], ..create("web") };
-    let web = groups.create_security_group(by(eve, request)).await.unwrap().into_inner();
-    let (code, why) = refused(groups.add_rules(by(eve, rule(tcp(443)))).await);
-    assert!(code == Code::AlreadyExists && why.contains("allows this already, by rule "), "{why}");
+    let request = v1::CreateSecurityGroupRequest { rules: vec![tcp(443)], ..create_request("web") };
+    let web = groups.create_security_group(with_token(eve, request)).await.unwrap().into_inner();
+    let (code, message) = expect_error(groups.add_rules(with_token(eve, add_rule_request(tcp(443)))).await);
+    assert!(code == Code::AlreadyExists && message.contains("allows this already, by rule "), "{message}");
     let from_web = v1::RuleSpec { remote_group: "web".to_owned(), ..tcp(5_432) };
-    let added = groups.add_rules(by(eve, rule(from_web))).await.unwrap().into_inner().rules.remove(0);
+    let added = groups
+        .add_rules(with_token(eve, add_rule_request(from_web)))
+        .await
+        .unwrap()
+        .into_inner()
+        .rules
+        .remove(0);
     assert_eq!((&added.security_group_id, &added.remote_group_id), (&web.id, &web.id));
     assert_eq!((added.direction(), added.port_range_max), (v1::Direction::Ingress, Some(5_432)));
 
@@ -43,63 +49,66 @@ async fn group_has_the_rules_that_it_was_given() {
         let security_group = security_group.to_owned();
         v1::ListRulesRequest { security_group, ..Default::default() }
     };
-    let rules = groups.list_rules(by(eve, list("web"))).await.unwrap().into_inner().rules;
+    let rules = groups.list_rules(with_token(eve, list("web"))).await.unwrap().into_inner().rules;
     let directions: Vec<_> = rules.iter().map(v1::Rule::direction).collect();
-    let of = |direction: v1::Direction| directions.iter().filter(|found| **found == direction).count();
-    // It may send everything, by IPv4 and IPv6.
-    assert_eq!((of(v1::Direction::Ingress), of(v1::Direction::Egress)), (2, 2));
-    assert_eq!(refused(groups.list_rules(by(max, list(&web.id))).await).0, Code::NotFound);
+    let count = |direction: v1::Direction| directions.iter().filter(|actual| **actual == direction).count();
+    // A new group allows all IPv4 and IPv6 egress.
+    assert_eq!((count(v1::Direction::Ingress), count(v1::Direction::Egress)), (2, 2));
+    assert_eq!(expect_error(groups.list_rules(with_token(max, list(&web.id))).await).0, Code::NotFound);
 
     let delete = |rule: &str| v1::DeleteRuleRequest { rule: rule.to_owned(), ..Default::default() };
-    assert_eq!(refused(groups.delete_rule(by(max, delete(&added.id))).await).0, Code::NotFound);
-    groups.delete_rule(by(eve, delete(&added.id))).await.unwrap();
-    assert_eq!(refused(groups.delete_rule(by(eve, delete(&added.id))).await).0, Code::NotFound);
-    let left = groups.list_rules(by(eve, list("web"))).await.unwrap().into_inner().rules;
-    assert!(left.len() == 3 && !left.contains(&added));
+    assert_eq!(expect_error(groups.delete_rule(with_token(max, delete(&added.id))).await).0, Code::NotFound);
+    groups.delete_rule(with_token(eve, delete(&added.id))).await.unwrap();
+    assert_eq!(expect_error(groups.delete_rule(with_token(eve, delete(&added.id))).await).0, Code::NotFound);
+    let remaining = groups.list_rules(with_token(eve, list("web"))).await.unwrap().into_inner().rules;
+    assert!(remaining.len() == 3 && !remaining.contains(&added));
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn group_in_use_stays() {
+async fn group_in_use_cannot_be_deleted() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
     let mut groups = SecurityGroupsClient::new(node.channel.clone());
-    groups.create_security_group(by(eve, create("web"))).await.unwrap();
-    assert_eq!(refused(groups.create_security_group(by(eve, create("web"))).await).0, Code::AlreadyExists);
-    node.network(eve, named("office"), "10.0.0.0/24").await.unwrap();
+    groups.create_security_group(with_token(eve, create_request("web"))).await.unwrap();
+    assert_eq!(
+        expect_error(groups.create_security_group(with_token(eve, create_request("web"))).await).0,
+        Code::AlreadyExists
+    );
+    node.network(eve, network_named("office"), "10.0.0.0/24").await.unwrap();
     let texts = vec!["web".to_owned()];
     let spec = PortSpec { security_groups: Some(v1::Texts { texts }), ..PortSpec::default() };
     let port = node.port(eve, "office", spec).await.unwrap();
     let delete = || {
         let security_group = "web".to_owned();
-        by(eve, v1::DeleteSecurityGroupRequest { security_group, ..Default::default() })
+        with_token(eve, v1::DeleteSecurityGroupRequest { security_group, ..Default::default() })
     };
-    let (code, why) = refused(groups.delete_security_group(delete()).await);
-    assert!(code == Code::FailedPrecondition && why.contains(&port.id), "{why}");
+    let (code, message) = expect_error(groups.delete_security_group(delete()).await);
+    assert!(code == Code::FailedPrecondition && message.contains(&port.id), "{message}");
     node.delete_port(eve, &port.id).await.unwrap();
     groups.delete_security_group(delete()).await.unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_that_makes_no_sense_is_refused() {
+async fn invalid_rule_is_rejected() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
     let mut groups = SecurityGroupsClient::new(node.channel.clone());
-    groups.create_security_group(by(eve, create("web"))).await.unwrap();
+    groups.create_security_group(with_token(eve, create_request("web"))).await.unwrap();
     for (spec, expected) in [
         (v1::RuleSpec { port_range_max: Some(1), ..tcp(2) }, Code::InvalidArgument),
         (v1::RuleSpec { remote_ip_prefix: "10.0.0.0/33".to_owned(), ..tcp(2) }, Code::InvalidArgument),
-        (v1::RuleSpec { remote_group: "nobody".to_owned(), ..tcp(2) }, Code::NotFound),
+        (v1::RuleSpec { remote_group: "missing".to_owned(), ..tcp(2) }, Code::NotFound),
     ] {
-        let (code, why) = refused(groups.add_rules(by(eve, rule(spec))).await);
-        assert_eq!(code, expected, "{why}");
+        let (code, message) = expect_error(groups.add_rules(with_token(eve, add_rule_request(spec))).await);
+        assert_eq!(code, expected, "{message}");
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn addresses_join_and_leave_their_group() {
+async fn address_group_update_adds_and_removes_addresses() {
     let node = Node::start().await;
     let [_, (eve, _), _] = &*MEMBERS;
     let mut groups = AddressGroupsClient::new(node.channel.clone());
@@ -110,10 +119,10 @@ async fn addresses_join_and_leave_their_group() {
         ..Default::default()
     };
     let request = v1::CreateAddressGroupRequest { spec: Some(spec), ..Default::default() };
-    let made = groups.create_address_group(by(eve, request)).await.unwrap().into_inner();
+    let created = groups.create_address_group(with_token(eve, request)).await.unwrap().into_inner();
     let spec = v1::AddressGroupSpec {
         added_addresses: addresses(&["198.51.100.7"]),
-        removed_addresses: made.addresses.clone(),
+        removed_addresses: created.addresses.clone(),
         ..Default::default()
     };
     let request = v1::UpdateAddressGroupRequest {
@@ -121,11 +130,11 @@ async fn addresses_join_and_leave_their_group() {
         spec: Some(spec),
         ..Default::default()
     };
-    let changed = groups.update_address_group(by(eve, request)).await.unwrap().into_inner();
-    let [address] = &changed.addresses[..] else { panic!("{changed:?}") };
+    let updated = groups.update_address_group(with_token(eve, request)).await.unwrap().into_inner();
+    let [address] = &updated.addresses[..] else { panic!("{updated:?}") };
     assert!(address.starts_with("198.51.100.7"), "{address}");
     let list = v1::ListAddressGroupsRequest::default();
-    let listed = groups.list_address_groups(by(eve, list)).await.unwrap().into_inner().address_groups;
-    assert_eq!(listed, [changed]);
+    let listed = groups.list_address_groups(with_token(eve, list)).await.unwrap().into_inner().address_groups;
+    assert_eq!(listed, [updated]);
     node.stop().await;
 }

@@ -59,7 +59,7 @@ async fn shared_network_admits_only_listed_projects() {
     assert!(matches!(port(&editor, "bank", id).await, Err(EditError::Invalid(_))));
 
     let expected = Version::ABSENT;
-    let error = refusal(&editor, "default", &UpdateNetwork { id, spec: &only("bank"), expected }).await;
+    let error = edit_error(&editor, "default", &UpdateNetwork { id, spec: &only("bank"), expected }).await;
     assert_eq!(error, "the network is in use by project shop");
     edit(&editor, "default", &UpdateNetwork { id, spec: &only("*"), expected }).await.unwrap();
     port(&editor, "bank", id).await.unwrap();

@@ -1,4 +1,4 @@
-//! What records look like in the store. Whoever changes what is expected here makes records unreadable that were written before.
+//! Pins the stored encoding of records. Changing an expected value here makes existing records unreadable.
 
 use std::fmt;
 
@@ -6,10 +6,12 @@ use super::*;
 
 const NIL: &str = "00000000-0000-0000-0000-000000000000";
 
-/// Compares the text of a record; `NIL` stands for an id, and `STAMP` for when it was changed.
+/// Checks a record's encoding and that it decodes again. In `expected`, `NIL` stands for the nil UUID and
+/// `STAMP` for the encoded timestamps.
 #[track_caller]
-fn written<E: Entity + PartialEq + fmt::Debug>(record: &E, expected: &str) {
-    let (stamp, kind) = (r#"{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}"#, E::KIND);
+fn assert_encoding<E: Entity + PartialEq + fmt::Debug>(record: &E, expected: &str) {
+    let stamp = r#"{"created_unix_ms":1,"updated_unix_ms":2,"updated_by":"ada"}"#;
+    let kind = E::KIND;
     let record_only = expected.replace("NIL", NIL).replace("STAMP", stamp);
     let expected = format!(r#"{{"kind":"{kind}","schema":1,"record":{record_only}}}"#);
     let value = metadata_store::encode(record).unwrap();
@@ -22,10 +24,11 @@ fn stamp() -> Stamp {
 }
 
 #[test]
-fn records_are_written_as_they_were_at_first() {
-    let (id, notes) = (Uuid::nil(), Notes::default());
+fn network_and_routing_record_encodings_are_stable() {
+    let id = Uuid::nil();
+    let notes = Annotations::default();
     let text = str::to_owned;
-    written(
+    assert_encoding(
         &NetworkRecord {
             allowed_projects: None,
             has_hosts: false,
@@ -42,13 +45,13 @@ fn records_are_written_as_they_were_at_first() {
             dns_domain: text("example.org."),
             is_unrecorded: false,
             stamp: stamp(),
-            notes: Notes { tags: [text("a")].into(), others: [(text("b"), text("c"))].into() },
+            notes: Annotations { tags: [text("a")].into(), others: [(text("b"), text("c"))].into() },
         },
         r#"{"name":"office","description":"","is_enabled":true,"vni":5000,"mtu":1500,"is_shared":true,"is_external":false,"physical":{"name":"lan","vlan":7},"guards_ports":true,"dns_domain":"example.org.","stamp":STAMP,"notes":{"tags":["a"],"others":{"b":"c"}}}"#,
     );
     let route =
         RouteRecord { destination: "10.9.0.0/16".parse().unwrap(), next_hop: "10.0.0.5".parse().unwrap() };
-    written(
+    assert_encoding(
         &SubnetRecord {
             network: id,
             name: text("a"),
@@ -65,12 +68,12 @@ fn records_are_written_as_they_were_at_first() {
         },
         r#"{"network":"NIL","name":"a","description":"","cidr":"10.0.0.0/24","gateway":"10.0.0.1","ranges":[["10.0.0.2","10.0.0.254"]],"has_dhcp":true,"dns_servers":["192.0.2.53"],"routes":[{"destination":"10.9.0.0/16","next_hop":"10.0.0.5"}],"ipv6_mode":"slaac","stamp":STAMP}"#,
     );
-    written(
+    assert_encoding(
         &RouterRecord {
             name: text("r"),
             description: text(""),
             is_enabled: true,
-            outside: Some(OutsideRecord {
+            outside: Some(ExternalGatewayRecord {
                 routed: [].into(),
                 network: id,
                 port: id,
@@ -85,7 +88,7 @@ fn records_are_written_as_they_were_at_first() {
         r#"{"name":"r","description":"","is_enabled":true,"outside":{"network":"NIL","port":"NIL","address":"192.0.2.9","translates":true},"interfaces":{"NIL":"NIL"},"routes":[{"destination":"10.9.0.0/16","next_hop":"10.0.0.5"}],"stamp":STAMP}"#,
     );
     let target = TargetRecord { port: id, address: "10.0.0.5".parse().unwrap(), router: id };
-    written(
+    assert_encoding(
         &FloatingIpRecord {
             dns_name: String::new(),
             network: id,
@@ -101,7 +104,7 @@ fn records_are_written_as_they_were_at_first() {
 }
 
 #[test]
-fn ports_are_written_as_they_were_at_first() {
+fn port_encoding_is_stable() {
     let port = |plug, pairs, dns_name: &str| PortRecord {
         bandwidth_mbps: None,
         alias: None,
@@ -111,7 +114,7 @@ fn ports_are_written_as_they_were_at_first() {
         description: String::new(),
         is_enabled: true,
         mac: "0a:50:4e:01:02:03".parse().unwrap(),
-        addresses: vec![AddressOfPort { subnet: Uuid::nil(), address: "10.0.0.5".parse().unwrap() }],
+        addresses: vec![FixedAddress { subnet: Uuid::nil(), address: "10.0.0.5".parse().unwrap() }],
         is_guarded: true,
         groups: [Uuid::nil()].into(),
         pairs,
@@ -120,30 +123,30 @@ fn ports_are_written_as_they_were_at_first() {
         binding: Some(BindingRecord { machine: "host-1".to_owned(), plug }),
         dns_name: dns_name.to_owned(),
         stamp: stamp(),
-        notes: Notes::default(),
+        notes: Annotations::default(),
     };
-    let beginning = r#"{"network":"NIL","name":"web","description":"","is_enabled":true,"mac":"0a:50:4e:01:02:03","addresses":[{"subnet":"NIL","address":"10.0.0.5"}],"is_guarded":true,"groups":["NIL"],"#;
+    let prefix = r#"{"network":"NIL","name":"web","description":"","is_enabled":true,"mac":"0a:50:4e:01:02:03","addresses":[{"subnet":"NIL","address":"10.0.0.5"}],"is_guarded":true,"groups":["NIL"],"#;
     let plug = PlugRecord::Namespace { path: "/run/netns/web".to_owned(), interface: "eth0".to_owned() };
-    let end = r#""device_id":"","device_owner":"compute:nova","binding":{"machine":"host-1","plug":{"namespace":{"path":"/run/netns/web","interface":"eth0"}}},"stamp":STAMP}"#;
-    written(&port(plug, Vec::new(), ""), &format!("{beginning}{end}"));
+    let suffix = r#""device_id":"","device_owner":"compute:nova","binding":{"machine":"host-1","plug":{"namespace":{"path":"/run/netns/web","interface":"eth0"}}},"stamp":STAMP}"#;
+    assert_encoding(&port(plug, Vec::new(), ""), &format!("{prefix}{suffix}"));
     let pair = PairRecord { prefix: "10.0.0.9/32".parse().unwrap(), mac: None };
-    let end = r#""pairs":[{"prefix":"10.0.0.9/32","mac":null}],"device_id":"","device_owner":"compute:nova","binding":{"machine":"host-1","plug":{"tap":{"device":null,"user":64055}}},"dns_name":"web","stamp":STAMP}"#;
+    let suffix = r#""pairs":[{"prefix":"10.0.0.9/32","mac":null}],"device_id":"","device_owner":"compute:nova","binding":{"machine":"host-1","plug":{"tap":{"device":null,"user":64055}}},"dns_name":"web","stamp":STAMP}"#;
     let plug = PlugRecord::Tap { device: None, user: 64_055 };
-    written(&port(plug, vec![pair], "web"), &format!("{beginning}{end}"));
+    assert_encoding(&port(plug, vec![pair], "web"), &format!("{prefix}{suffix}"));
 }
 
 #[test]
-fn rules_are_written_as_they_were_at_first() {
-    written(
+fn group_and_rule_encodings_are_stable() {
+    assert_encoding(
         &GroupRecord {
             name: "web".to_owned(),
             description: String::new(),
             stamp: stamp(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         },
         r#"{"name":"web","description":"","stamp":STAMP}"#,
     );
-    written(
+    assert_encoding(
         &AddressGroupRecord {
             name: "offices".to_owned(),
             description: String::new(),
@@ -167,20 +170,24 @@ fn rules_are_written_as_they_were_at_first() {
             remote,
             description: String::new(),
             stamp: stamp(),
-            notes: Notes::default(),
+            notes: Annotations::default(),
         };
-        let (rules, versions) = ([(Uuid::nil(), rule)].into(), [(Uuid::nil(), Version(7))].into());
+        let rules = [(Uuid::nil(), rule)].into();
+        let versions = [(Uuid::nil(), Version(7))].into();
         let expected = format!(
             r#"{{"rules":{{"NIL":{{"protocol":6,"first_port":80,"remote":{expected},"stamp":STAMP}}}},"versions":{{"NIL":7}}}}"#
         );
-        written(&RulesRecord { rules, versions, has_next: false }, &expected);
+        assert_encoding(&RulesRecord { rules, versions, has_next: false }, &expected);
     }
 }
 
 #[test]
-fn what_is_taken_is_written_as_it_was_at_first() {
-    written(&UseRecord {}, "{}");
+fn use_owner_and_host_encodings_are_stable() {
+    assert_encoding(&UseRecord {}, "{}");
     let owner = OwnerRecord { project: "shop".to_owned(), id: Uuid::nil() };
-    written(&owner, r#"{"project":"shop","id":"NIL"}"#);
-    written(&HostRecord { links: None, address: "192.0.2.1".parse().unwrap() }, r#"{"address":"192.0.2.1"}"#);
+    assert_encoding(&owner, r#"{"project":"shop","id":"NIL"}"#);
+    assert_encoding(
+        &HostRecord { links: None, address: "192.0.2.1".parse().unwrap() },
+        r#"{"address":"192.0.2.1"}"#,
+    );
 }

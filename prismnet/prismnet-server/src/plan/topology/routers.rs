@@ -1,6 +1,7 @@
 //! Adds routers to the topology. Pure.
 //!
-//! There is no router as such: each network knows where its packets go on. If two routers know a way, the one that is older counts.
+//! The data plane has no router objects: each network has its own routes. If two routers have a route to the
+//! same destination, the older router wins.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
@@ -8,70 +9,79 @@ use ipnet::IpNet;
 use prismnet_fabric::Hop;
 use uuid::Uuid;
 
-use super::{Topology, everywhere};
+use super::{Topology, default_prefix};
 use crate::{
     desired_state::DesiredState,
-    metadata::records::{OutsideRecord, RouteRecord, RouterRecord, SubnetRecord},
+    metadata::records::{ExternalGatewayRecord, RouteRecord, RouterRecord, SubnetRecord},
 };
 
-/// Where a router is in a network.
-struct End<'a> {
+/// A router's interface in a subnet.
+struct RouterInterface<'a> {
     subnet: &'a SubnetRecord,
-    /// How packets from other networks get there.
-    way: Hop,
+    /// The hop by which packets from other networks reach the subnet.
+    hop: Hop,
 }
 
-/// Connects the networks of a router with each other and with the outside.
-pub(super) fn connect(router: &RouterRecord, wanted: &DesiredState, all: &mut BTreeMap<Uuid, Topology>) {
-    let mut ends = Vec::new();
+/// Adds the routes that connect a router's networks to each other and to its external network.
+pub(super) fn connect(
+    router: &RouterRecord,
+    desired: &DesiredState,
+    topologies: &mut BTreeMap<Uuid, Topology>,
+) {
+    let mut interfaces = Vec::new();
     for (subnet, port) in &router.interfaces {
-        let Some(subnet) = wanted.subnets.get(subnet) else { continue };
-        let Some(outline) = all.get_mut(&subnet.network) else { continue };
-        outline.routers.insert(*port);
-        let way = match outline.physical {
-            // Nobody outside knows the way back to another address.
-            Some(_) => Hop::Outside { network: outline.vni, from: address_of(*port, wanted) },
-            None => Hop::Network(outline.vni),
+        let Some(subnet) = desired.subnets.get(subnet) else { continue };
+        let Some(topology) = topologies.get_mut(&subnet.network) else { continue };
+        topology.router_ports.insert(*port);
+        let hop = match topology.physical {
+            // Use source NAT, because hosts on the LAN have no return route to other addresses.
+            Some(_) => Hop::Outside { network: topology.vni, from: first_address(*port, desired) },
+            None => Hop::Network(topology.vni),
         };
-        ends.push(End { subnet, way });
+        interfaces.push(RouterInterface { subnet, hop });
     }
-    let mut outside = WaysOut::new();
+    let mut uplinks = ExternalHops::new();
     if let Some(record) = &router.outside
-        && let Some(external) = all.get_mut(&record.network)
+        && let Some(external) = topologies.get_mut(&record.network)
     {
-        external.routers.insert(record.port);
+        external.router_ports.insert(record.port);
         external.gateways.insert(record.address);
-        outside = ways_out(record, external);
+        uplinks = external_hops(record, external);
     }
     if !router.is_enabled {
         return;
     }
-    for end in &ends {
-        let own = routes(router, end, &ends, &outside);
-        if let Some(outline) = all.get_mut(&end.subnet.network) {
-            for (destination, hop) in own {
-                outline.routes.entry(destination).or_insert(hop);
+    for interface in &interfaces {
+        let interface_routes = routes(router, interface, &interfaces, &uplinks);
+        if let Some(topology) = topologies.get_mut(&interface.subnet.network) {
+            for (destination, hop) in interface_routes {
+                topology.routes.entry(destination).or_insert(hop);
             }
-            let is_outside =
-                |route: &&RouteRecord| outside.iter().any(|(subnet, _)| subnet.contains(&route.next_hop));
-            for RouteRecord { destination, next_hop } in router.routes.iter().filter(is_outside) {
-                outline.next_hops.entry(destination.trunc()).or_insert(Some(*next_hop));
-                outline.next_hops.extend(outside.iter().map(|(subnet, _)| (subnet.trunc(), None)));
+            let has_external_next_hop =
+                |route: &&RouteRecord| uplinks.iter().any(|(subnet, _)| subnet.contains(&route.next_hop));
+            for RouteRecord { destination, next_hop } in router.routes.iter().filter(has_external_next_hop) {
+                topology.next_hops.entry(destination.trunc()).or_insert(Some(*next_hop));
+                topology.next_hops.extend(uplinks.iter().map(|(subnet, _)| (subnet.trunc(), None)));
             }
         }
     }
-    route_back(router, wanted, all);
+    add_return_routes(router, desired, topologies);
 }
 
 /// Gives the external network routes to the subnets that the router does not translate.
-fn route_back(router: &RouterRecord, wanted: &DesiredState, all: &mut BTreeMap<Uuid, Topology>) {
-    let Some(outside) = &router.outside else { return };
-    let connected = outside.routed.iter().filter(|subnet| router.interfaces.contains_key(subnet));
-    for subnet in connected.filter_map(|subnet| wanted.subnets.get(subnet)) {
-        let is_translated = outside.translates && subnet.cidr.addr().is_ipv4() == outside.address.is_ipv4();
-        let inside = all.get(&subnet.network).filter(|outline| !is_translated && outline.physical.is_none());
+fn add_return_routes(
+    router: &RouterRecord,
+    desired: &DesiredState,
+    topologies: &mut BTreeMap<Uuid, Topology>,
+) {
+    let Some(gateway) = &router.outside else { return };
+    let connected = gateway.routed.iter().filter(|subnet| router.interfaces.contains_key(subnet));
+    for subnet in connected.filter_map(|subnet| desired.subnets.get(subnet)) {
+        let is_translated = gateway.translates && subnet.cidr.addr().is_ipv4() == gateway.address.is_ipv4();
+        let internal =
+            topologies.get(&subnet.network).filter(|topology| !is_translated && topology.physical.is_none());
         if let (Some(vni), Some(external)) =
-            (inside.map(|outline| outline.vni), all.get_mut(&outside.network))
+            (internal.map(|topology| topology.vni), topologies.get_mut(&gateway.network))
         {
             external.routes.entry(subnet.cidr.trunc()).or_insert(Hop::Network(vni));
             external.routed.insert(vni);
@@ -79,40 +89,42 @@ fn route_back(router: &RouterRecord, wanted: &DesiredState, all: &mut BTreeMap<U
     }
 }
 
-fn address_of(port: Uuid, wanted: &DesiredState) -> Option<IpAddr> {
-    wanted.port(port)?.addresses.first().map(|own| own.address)
+fn first_address(port: Uuid, desired: &DesiredState) -> Option<IpAddr> {
+    desired.port(port)?.addresses.first().map(|fixed| fixed.address)
 }
 
-/// Ways to the rest of the world, by the subnets that are between.
-type WaysOut = Vec<(IpNet, Hop)>;
+/// The subnets of the external network, each with the hop that leaves through it.
+type ExternalHops = Vec<(IpNet, Hop)>;
 
-fn ways_out(outside: &OutsideRecord, external: &Topology) -> WaysOut {
-    let way = |subnet: IpNet| {
-        let is_same = subnet.addr().is_ipv4() == outside.address.is_ipv4();
-        let from = Some(outside.address).filter(|_address| outside.translates && is_same);
+fn external_hops(gateway: &ExternalGatewayRecord, external: &Topology) -> ExternalHops {
+    let hop_via = |subnet: IpNet| {
+        let is_same_family = subnet.addr().is_ipv4() == gateway.address.is_ipv4();
+        let from = Some(gateway.address).filter(|_address| gateway.translates && is_same_family);
         (subnet, Hop::Outside { network: external.vni, from })
     };
-    external.subnets.values().map(|subnet| way(subnet.cidr)).collect()
+    external.subnets.values().map(|subnet| hop_via(subnet.cidr)).collect()
 }
 
-/// The routes that a router gives to the network at one of its ends.
+/// Returns the routes that a router adds to the network of one of its interfaces.
 fn routes(
     router: &RouterRecord,
-    end: &End<'_>,
-    ends: &[End<'_>],
-    outside: &[(IpNet, Hop)],
+    interface: &RouterInterface<'_>,
+    interfaces: &[RouterInterface<'_>],
+    uplinks: &[(IpNet, Hop)],
 ) -> Vec<(IpNet, Hop)> {
-    let others = ends.iter().filter(|other| other.subnet.network != end.subnet.network);
-    let mut routes: Vec<_> = others.map(|other| (other.subnet.cidr.trunc(), other.way)).collect();
+    let others = interfaces.iter().filter(|other| other.subnet.network != interface.subnet.network);
+    let mut routes: Vec<_> = others.map(|other| (other.subnet.cidr.trunc(), other.hop)).collect();
     for RouteRecord { destination, next_hop } in &router.routes {
-        let beside = ends.iter().find(|other| other.subnet.cidr.contains(next_hop));
-        let hop = match beside {
-            Some(beside) if beside.subnet.network == end.subnet.network => Some(Hop::Port(*next_hop)),
-            Some(beside) => Some(beside.way),
-            None => outside.iter().find(|(subnet, _)| subnet.contains(next_hop)).map(|(_, hop)| *hop),
+        let next_hop_interface = interfaces.iter().find(|other| other.subnet.cidr.contains(next_hop));
+        let hop = match next_hop_interface {
+            Some(next_hop_interface) if next_hop_interface.subnet.network == interface.subnet.network => {
+                Some(Hop::Port(*next_hop))
+            }
+            Some(next_hop_interface) => Some(next_hop_interface.hop),
+            None => uplinks.iter().find(|(subnet, _)| subnet.contains(next_hop)).map(|(_, hop)| *hop),
         };
         routes.extend(hop.map(|hop| (destination.trunc(), hop)));
     }
-    routes.extend(outside.iter().map(|(subnet, hop)| (everywhere(subnet.addr()), *hop)));
+    routes.extend(uplinks.iter().map(|(subnet, hop)| (default_prefix(subnet.addr()), *hop)));
     routes
 }

@@ -1,4 +1,4 @@
-//! What guests get for their requests.
+//! Tests of the metadata service's responses.
 
 use std::sync::Arc;
 
@@ -9,16 +9,16 @@ use crate::services::examples::{Fixture, instance};
 
 const NOW: u64 = 1_000_000;
 
-fn ask(guest: &Guest, method: &str, path: &str, headers: &[(&'static str, &str)]) -> Response<Bytes> {
+fn send(guest: &Guest, method: &str, path: &str, headers: &[(&'static str, &str)]) -> Response<Bytes> {
     let mut request = Request::builder().method(method).uri(path);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    Metadata::new([7; 32]).answer((guest, &InstanceLookup::Nothing), &request.body(()).unwrap(), NOW)
+    Metadata::new([7; 32]).respond((guest, &InstanceLookup::NotAnInstance), &request.body(()).unwrap(), NOW)
 }
 
 fn get(guest: &Guest, path: &str) -> String {
-    let page = ask(guest, "GET", path, &[]);
+    let page = send(guest, "GET", path, &[]);
     assert_eq!(page.status(), StatusCode::OK, "{path}");
     text(&page)
 }
@@ -27,17 +27,20 @@ fn text(page: &Response<Bytes>) -> String {
     String::from_utf8(page.body().to_vec()).unwrap()
 }
 
-/// What a guest gets of which PlasmaVMC has said this.
-fn look(guest: &Guest, told: &InstanceLookup, path: &str) -> (StatusCode, String) {
-    let page = Metadata::new([7; 32]).answer((guest, told), &Request::get(path).body(()).unwrap(), NOW);
+/// Requests `path` with the given instance lookup result.
+fn get_with_lookup(guest: &Guest, lookup: &InstanceLookup, path: &str) -> (StatusCode, String) {
+    let page = Metadata::new([7; 32]).respond((guest, lookup), &Request::get(path).body(()).unwrap(), NOW);
     (page.status(), text(&page))
 }
 
 #[test]
-fn guest_finds_itself_where_ec2_has_it() {
-    let mut town = Fixture::new();
-    town.port(|port| (port.dns_name, port.device_id) = ("web".to_owned(), "vm-1".to_owned()));
-    let guest = town.guest();
+fn serves_ec2_layout() {
+    let mut fixture = Fixture::new();
+    fixture.set_port(|port| {
+        port.dns_name = "web".to_owned();
+        port.device_id = "vm-1".to_owned();
+    });
+    let guest = fixture.guest();
     for (path, text) in [
         ("local-ipv4", "10.0.0.5"),
         ("mac", "0a:50:4e:01:02:03"),
@@ -53,21 +56,21 @@ fn guest_finds_itself_where_ec2_has_it() {
     }
     assert_eq!(get(&guest, "/"), "latest\nopenstack");
     assert!(get(&guest, "/latest/meta-data").lines().any(|line| line == "network/"));
-    assert_eq!(ask(&guest, "GET", "/latest/user-data", &[]).status(), StatusCode::NOT_FOUND);
-    assert_eq!(ask(&guest, "POST", "/latest/meta-data/", &[]).status(), StatusCode::METHOD_NOT_ALLOWED);
+    assert_eq!(send(&guest, "GET", "/latest/user-data", &[]).status(), StatusCode::NOT_FOUND);
+    assert_eq!(send(&guest, "POST", "/latest/meta-data/", &[]).status(), StatusCode::METHOD_NOT_ALLOWED);
 }
 
 #[test]
-fn guest_finds_itself_where_openstack_has_it() {
-    let mut town = Fixture::new();
-    town.subnet(1, |subnet| subnet.has_dhcp = false);
-    let guest = town.guest();
+fn serves_openstack_layout() {
+    let mut fixture = Fixture::new();
+    fixture.set_subnet(1, |subnet| subnet.has_dhcp = false);
+    let guest = fixture.guest();
     assert_eq!(get(&guest, "/openstack"), "latest");
     let read = |name: &str| -> Value {
         serde_json::from_str(&get(&guest, &format!("/openstack/2018-08-27/{name}"))).unwrap()
     };
-    let about = read("meta_data.json");
-    assert_eq!((&about["uuid"], &about["project_id"]), (&json!(town.port), &json!("shop")));
+    let meta_data = read("meta_data.json");
+    assert_eq!((&meta_data["uuid"], &meta_data["project_id"]), (&json!(fixture.port), &json!("shop")));
     let network = read("network_data.json");
     assert_eq!(network["links"][0]["ethernet_mac_address"], "0a:50:4e:01:02:03");
     assert_eq!(network["networks"][0]["type"], "ipv4_dhcp");
@@ -78,27 +81,33 @@ fn guest_finds_itself_where_openstack_has_it() {
 }
 
 #[test]
-fn token_that_is_shown_has_to_be_good() {
+fn tokens_are_issued_and_validated() {
     let guest = Fixture::new().guest();
     let path = "/latest/api/token";
-    let given = ask(&guest, "PUT", path, &[(TOKEN_LIFE, "60")]);
-    assert_eq!((given.status(), &given.headers()[TOKEN_LIFE]), (StatusCode::OK, &HeaderValue::from(60_u64)));
-    let status = |token: &str| ask(&guest, "GET", "/latest/meta-data/mac", &[(TOKEN, token)]).status();
-    assert_eq!(status(&text(&given)), StatusCode::OK);
+    let token_response = send(&guest, "PUT", path, &[(TOKEN_TTL_HEADER, "60")]);
+    assert_eq!(
+        (token_response.status(), &token_response.headers()[TOKEN_TTL_HEADER]),
+        (StatusCode::OK, &HeaderValue::from(60_u64))
+    );
+    let status =
+        |token: &str| send(&guest, "GET", "/latest/meta-data/mac", &[(TOKEN_HEADER, token)]).status();
+    assert_eq!(status(&text(&token_response)), StatusCode::OK);
     assert_eq!(status("0"), StatusCode::UNAUTHORIZED);
-    for life in ["0", "21601", "-1", "x"] {
-        assert_eq!(ask(&guest, "PUT", path, &[(TOKEN_LIFE, life)]).status(), StatusCode::BAD_REQUEST);
+    for ttl in ["0", "21601", "-1", "x"] {
+        assert_eq!(send(&guest, "PUT", path, &[(TOKEN_TTL_HEADER, ttl)]).status(), StatusCode::BAD_REQUEST);
     }
-    let passed_on = ask(&guest, "PUT", path, &[(TOKEN_LIFE, "60"), (PASSED_ON, "10.0.0.9")]);
-    assert_eq!(passed_on.status(), StatusCode::FORBIDDEN);
+    let forwarded =
+        send(&guest, "PUT", path, &[(TOKEN_TTL_HEADER, "60"), (FORWARDED_FOR_HEADER, "10.0.0.9")]);
+    assert_eq!(forwarded.status(), StatusCode::FORBIDDEN);
 }
 
-/// As cloud-init 22.4 reads both trees.
+/// Reads both layouts the way cloud-init 22.4 does.
 #[test]
-fn instance_finds_what_it_was_given() {
-    let (guest, told) = (Fixture::new().guest(), InstanceLookup::Instance(Arc::new(instance())));
+fn serves_instance_keys_tags_and_user_data() {
+    let guest = Fixture::new().guest();
+    let lookup = InstanceLookup::Instance(Arc::new(instance()));
     let get = |path: &str| {
-        let (status, text) = look(&guest, &told, path);
+        let (status, text) = get_with_lookup(&guest, &lookup, path);
         assert_eq!(status, StatusCode::OK, "{path}");
         text
     };
@@ -109,29 +118,29 @@ fn instance_finds_what_it_was_given() {
         ("meta-data/placement/region", "us-east-1"),
         ("meta-data/public-keys/", "0=ada\n1=bob"),
         ("meta-data/public-keys/1/openssh-key", "ssh-ed25519 BBBB"),
-        // What has no place in a path is in OpenStack's tree.
+        // Tags whose keys are not valid in a path appear only in the OpenStack layout.
         ("meta-data/tags/instance/", "Name\na@b"),
         ("meta-data/tags/instance/a%40b", "3"),
         ("meta-data/tags/instance/Name", "web"),
     ] {
         assert_eq!(get(&format!("/2021-03-23/{path}")), text);
     }
-    let folder = get("/latest/meta-data/");
-    let keys: Vec<_> = folder.lines().filter(|line| line.starts_with("public-keys")).collect();
+    let listing = get("/latest/meta-data/");
+    let keys: Vec<_> = listing.lines().filter(|line| line.starts_with("public-keys")).collect();
     assert_eq!(keys, ["public-keys/"]);
     let read = |path: &str| -> Value { serde_json::from_str(&get(path)).unwrap() };
     let document = read("/latest/dynamic/instance-identity/document");
     assert_eq!((&document["instanceId"], &document["privateIp"]), (&json!("i-1"), &json!("10.0.0.5")));
-    let about = read("/openstack/latest/meta_data.json");
-    assert_eq!(about["public_keys"]["ada"], "ssh-ed25519 AAAA");
-    assert_eq!(about["meta"], json!({ "Name": "web", "a b/c": "1", "1=x": "2", "a@b": "3" }));
+    let meta_data = read("/openstack/latest/meta_data.json");
+    assert_eq!(meta_data["public_keys"]["ada"], "ssh-ed25519 AAAA");
+    assert_eq!(meta_data["meta"], json!({ "Name": "web", "a b/c": "1", "1=x": "2", "a@b": "3" }));
     assert_eq!(get("/openstack/latest/user_data"), "#!/bin/sh\n");
 }
 
 #[test]
-fn guest_comes_again_for_what_nobody_knows_now() {
+fn instance_pages_return_503_while_lookup_fails() {
     let guest = Fixture::new().guest();
-    let status = |path: &str| look(&guest, &InstanceLookup::Silence, path).0;
+    let status = |path: &str| get_with_lookup(&guest, &InstanceLookup::Unavailable, path).0;
     for path in ["/", "/latest/meta-data/mac", "/latest/meta-data/network/", "/openstack"] {
         assert_eq!(status(path), StatusCode::OK, "{path}");
     }

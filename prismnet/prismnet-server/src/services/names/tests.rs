@@ -1,4 +1,4 @@
-//! Questions for names, and what becomes of them.
+//! Tests of local DNS resolution.
 
 use domain::{
     base::{
@@ -19,10 +19,10 @@ use crate::{
         records::{NetworkRecord, PortRecord},
     },
     plan::examples::{self, Cloud},
-    services::examples::{Fixture, damaged, guest},
+    services::examples::{Fixture, corrupt, guest},
 };
 
-fn question(name: &str, rtype: Rtype) -> Vec<u8> {
+fn encode_query(name: &str, rtype: Rtype) -> Vec<u8> {
     let mut question = MessageBuilder::new_vec().question();
     question.header_mut().set_rd(true);
     question.push((&name.parse::<Name<Vec<u8>>>().unwrap(), rtype)).unwrap();
@@ -31,8 +31,8 @@ fn question(name: &str, rtype: Rtype) -> Vec<u8> {
     question.finish()
 }
 
-/// The code of a reply and its data.
-fn read(reply: &[u8]) -> (Rcode, String) {
+/// Returns a reply's response code and record data.
+fn parse_reply(reply: &[u8]) -> (Rcode, String) {
     let reply = Message::from_octets(reply).unwrap();
     assert!(reply.header().qr() && reply.header().ra() && reply.opt().is_some());
     let data = reply.answer().unwrap().limit_to::<AllRecordData<&[u8], ParsedName<&[u8]>>>();
@@ -40,111 +40,115 @@ fn read(reply: &[u8]) -> (Rcode, String) {
     (reply.header().rcode(), data.collect::<Vec<_>>().join(" "))
 }
 
-/// What a port gets; `None`: somebody outside is asked.
-fn ask(book: &GuestDirectory, port: Uuid, name: &str, rtype: Rtype) -> Option<(Rcode, String)> {
-    match answer(book, &guest(book, port), &question(name, rtype)).unwrap() {
-        Fate::Answered(reply) => Some(read(&reply)),
-        Fate::Open => None,
+/// Resolves a name on behalf of a port. Returns `None` if the query would be forwarded.
+fn lookup(directory: &GuestDirectory, port: Uuid, name: &str, rtype: Rtype) -> Option<(Rcode, String)> {
+    match resolve(directory, &guest(directory, port), &encode_query(name, rtype)).unwrap() {
+        Resolution::Answered(reply) => Some(parse_reply(&reply)),
+        Resolution::Forward => None,
     }
 }
 
-fn known(data: &str) -> Option<(Rcode, String)> {
+fn noerror(data: &str) -> Option<(Rcode, String)> {
     Some((Rcode::NOERROR, data.to_owned()))
 }
 
-fn nobody() -> Option<(Rcode, String)> {
+fn nxdomain() -> Option<(Rcode, String)> {
     Some((Rcode::NXDOMAIN, String::new()))
 }
 
 #[test]
-fn port_has_a_name_for_as_long_as_it_is_there() {
-    let mut town = Fixture::new();
-    town.port(|port| port.dns_name = "web".to_owned());
-    let neighbor = town.cloud.port((town.network, town.subnets[0]), "10.0.0.6", "host-2");
-    let book = town.book();
-    let find = |name: &str, rtype| ask(&book, town.port, name, rtype);
-    assert_eq!(find("WEB.Internal", Rtype::A), known("10.0.0.5"));
-    assert_eq!(find("web.internal", Rtype::AAAA), known("fd00:1::5"));
-    assert_eq!(find("web.internal", Rtype::MX), known(""));
-    assert_eq!(find("internal", Rtype::A), known(""));
-    assert_eq!(find("host-10-0-0-6.internal", Rtype::A), known("10.0.0.6"));
-    assert_eq!(find("5.0.0.10.in-addr.arpa", Rtype::PTR), known("web.internal."));
-    assert_eq!(find("7.0.0.10.in-addr.arpa", Rtype::PTR), nobody());
+fn port_name_resolves_until_port_is_deleted() {
+    let mut fixture = Fixture::new();
+    fixture.set_port(|port| port.dns_name = "web".to_owned());
+    let neighbor = fixture.cloud.add_port((fixture.network, fixture.subnets[0]), "10.0.0.6", "host-2");
+    let directory = fixture.directory();
+    let find = |name: &str, rtype| lookup(&directory, fixture.port, name, rtype);
+    assert_eq!(find("WEB.Internal", Rtype::A), noerror("10.0.0.5"));
+    assert_eq!(find("web.internal", Rtype::AAAA), noerror("fd00:1::5"));
+    assert_eq!(find("web.internal", Rtype::MX), noerror(""));
+    assert_eq!(find("internal", Rtype::A), noerror(""));
+    assert_eq!(find("host-10-0-0-6.internal", Rtype::A), noerror("10.0.0.6"));
+    assert_eq!(find("5.0.0.10.in-addr.arpa", Rtype::PTR), noerror("web.internal."));
+    assert_eq!(find("7.0.0.10.in-addr.arpa", Rtype::PTR), nxdomain());
     let ipv6 = format!("5.{}1.0.0.0.0.0.d.f.ip6.arpa", "0.".repeat(23));
-    assert_eq!(find(&ipv6, Rtype::PTR), known("web.internal."));
-    for outside in ["example.org", "webinternal", "8.8.8.8.in-addr.arpa", "10.in-addr.arpa", "."] {
-        assert_eq!(find(outside, Rtype::A), None, "{outside}");
+    assert_eq!(find(&ipv6, Rtype::PTR), noerror("web.internal."));
+    for external_name in ["example.org", "webinternal", "8.8.8.8.in-addr.arpa", "10.in-addr.arpa", "."] {
+        assert_eq!(find(external_name, Rtype::A), None, "{external_name}");
     }
     let key = keys::object(Kind::Port, "shop", neighbor);
-    town.cloud.wanted.remove(&key);
-    let book = town.book();
-    assert_eq!(ask(&book, town.port, "host-10-0-0-6.internal", Rtype::A), nobody());
+    fixture.cloud.desired.remove(&key);
+    let directory = fixture.directory();
+    assert_eq!(lookup(&directory, fixture.port, "host-10-0-0-6.internal", Rtype::A), nxdomain());
 }
 
-/// A network with a port that is called `db`.
-fn shop(cloud: &mut Cloud, vni: Vni, cidr: &str, address: &str) -> ((Uuid, Uuid), Uuid) {
-    let place = cloud.network(vni, cidr);
-    let port = examples::port(place, address.parse().unwrap(), "host-1");
+/// Adds a network with a port named `db`.
+fn add_network_with_db(cloud: &mut Cloud, vni: Vni, cidr: &str, address: &str) -> ((Uuid, Uuid), Uuid) {
+    let network_and_subnet = cloud.add_network(vni, cidr);
+    let port = examples::port(network_and_subnet, address.parse().unwrap(), "host-1");
     let id = Uuid::now_v7();
     let port = PortRecord { dns_name: "db".to_owned(), ..port };
     cloud.put(&keys::object(Kind::Port, "shop", id), &port);
-    (place, id)
+    (network_and_subnet, id)
 }
 
 #[test]
-fn names_are_seen_as_far_as_routers_lead() {
-    let mut town = Fixture::new();
-    let cloud = &mut town.cloud;
-    let (first, port) = shop(cloud, 2, "10.2.0.0/24", "10.2.0.5");
-    let (second, neighbor) = shop(cloud, 3, "10.3.0.0/24", "10.3.0.5");
-    let (_, stranger) = shop(cloud, 4, "10.2.0.0/24", "10.2.0.9");
+fn names_are_visible_only_across_routers() {
+    let mut fixture = Fixture::new();
+    let cloud = &mut fixture.cloud;
+    let (first, port) = add_network_with_db(cloud, 2, "10.2.0.0/24", "10.2.0.5");
+    let (second, neighbor) = add_network_with_db(cloud, 3, "10.3.0.0/24", "10.3.0.5");
+    let (_, isolated_port) = add_network_with_db(cloud, 4, "10.2.0.0/24", "10.2.0.9");
     let domain = NetworkRecord { dns_domain: "b.example.".to_owned(), ..examples::network(3) };
     cloud.put(&keys::object(Kind::Network, "shop", second.0), &domain);
-    let ends = [(first, "10.2.0.1"), (second, "10.3.0.1")];
-    let ends = ends.map(|(place, address)| (place.1, cloud.own_port(place, address)));
-    cloud.put(&keys::object(Kind::Router, "shop", Uuid::now_v7()), &examples::router(&ends, None));
-    let book = town.book();
-    assert_eq!(ask(&book, port, "db.internal", Rtype::A), known("10.2.0.5"));
-    assert_eq!(ask(&book, port, "db.b.example", Rtype::A), known("10.3.0.5"));
-    assert_eq!(ask(&book, neighbor, "db.internal", Rtype::A), known("10.2.0.5"));
-    assert_eq!(ask(&book, neighbor, "5.0.2.10.in-addr.arpa", Rtype::PTR), known("db.internal."));
-    // Others have the same names and addresses, and know nothing of these.
-    assert_eq!(ask(&book, stranger, "db.internal", Rtype::A), known("10.2.0.9"));
-    assert_eq!(ask(&book, stranger, "5.0.2.10.in-addr.arpa", Rtype::PTR), nobody());
-    assert_eq!(ask(&book, stranger, "db.b.example", Rtype::A), None);
-    assert_eq!(ask(&book, town.port, "db.internal", Rtype::A), nobody());
+    let interfaces = [(first, "10.2.0.1"), (second, "10.3.0.1")];
+    let interfaces = interfaces.map(|(network_and_subnet, address)| {
+        (network_and_subnet.1, cloud.add_system_port(network_and_subnet, address))
+    });
+    cloud.put(&keys::object(Kind::Router, "shop", Uuid::now_v7()), &examples::router(&interfaces, None));
+    let directory = fixture.directory();
+    assert_eq!(lookup(&directory, port, "db.internal", Rtype::A), noerror("10.2.0.5"));
+    assert_eq!(lookup(&directory, port, "db.b.example", Rtype::A), noerror("10.3.0.5"));
+    assert_eq!(lookup(&directory, neighbor, "db.internal", Rtype::A), noerror("10.2.0.5"));
+    assert_eq!(lookup(&directory, neighbor, "5.0.2.10.in-addr.arpa", Rtype::PTR), noerror("db.internal."));
+    // An unconnected network with the same names and prefix resolves only its own ports.
+    assert_eq!(lookup(&directory, isolated_port, "db.internal", Rtype::A), noerror("10.2.0.9"));
+    assert_eq!(lookup(&directory, isolated_port, "5.0.2.10.in-addr.arpa", Rtype::PTR), nxdomain());
+    assert_eq!(lookup(&directory, isolated_port, "db.b.example", Rtype::A), None);
+    assert_eq!(lookup(&directory, fixture.port, "db.internal", Rtype::A), nxdomain());
 }
 
 #[test]
-fn answer_that_is_too_long_for_a_datagram_says_so() {
-    let (query, long) = (question("example.org", Rtype::TXT), vec![0; 1_233]);
-    assert_eq!(fitted(&query, vec![0; 512]).unwrap(), vec![0; 512]);
-    let short = fitted(&query, long).unwrap();
-    assert!(Message::from_octets(&short).unwrap().header().tc() && short.len() < 100);
-    assert_eq!(read(&failure(&query).unwrap()).0, Rcode::SERVFAIL);
+fn oversized_udp_response_is_truncated() {
+    let query = encode_query("example.org", Rtype::TXT);
+    let oversized = vec![0; 1_233];
+    assert_eq!(truncate_for_udp(&query, vec![0; 512]).unwrap(), vec![0; 512]);
+    let truncated = truncate_for_udp(&query, oversized).unwrap();
+    assert!(Message::from_octets(&truncated).unwrap().header().tc() && truncated.len() < 100);
+    assert_eq!(parse_reply(&servfail(&query).unwrap()).0, Rcode::SERVFAIL);
 }
 
 #[test]
-fn what_is_no_question_is_refused_or_ignored() {
-    let mut town = Fixture::new();
-    let book = town.book();
-    let guest = guest(&book, town.port);
-    let code = |query: &[u8]| match answer(&book, &guest, query)? {
-        Fate::Answered(reply) => Some(read(&reply).0),
-        Fate::Open => None,
+fn invalid_queries_are_rejected_or_ignored() {
+    let mut fixture = Fixture::new();
+    let directory = fixture.directory();
+    let guest = guest(&directory, fixture.port);
+    let code = |query: &[u8]| match resolve(&directory, &guest, query)? {
+        Resolution::Answered(reply) => Some(parse_reply(&reply).0),
+        Resolution::Forward => None,
     };
-    let mut query = question("web.internal", Rtype::AXFR);
+    let mut query = encode_query("web.internal", Rtype::AXFR);
     assert_eq!(code(&query), Some(Rcode::REFUSED));
     query[2] |= 0x10;
     assert_eq!(code(&query), Some(Rcode::NOTIMP));
     query[2] |= 0x80;
     assert_eq!((code(&query), code(&query[..11])), (None, None));
-    let (query, mut random) = (question("web.internal", Rtype::A), StdRng::seed_from_u64(1035));
+    let query = encode_query("web.internal", Rtype::A);
+    let mut random = StdRng::seed_from_u64(1035);
     for _ in 0..20_000 {
-        let damaged = damaged(&query, &mut random);
-        if let Some(Fate::Answered(reply)) = answer(&book, &guest, &damaged) {
-            assert!(fitted(&damaged, reply).is_some());
+        let corrupted = corrupt(&query, &mut random);
+        if let Some(Resolution::Answered(reply)) = resolve(&directory, &guest, &corrupted) {
+            assert!(truncate_for_udp(&corrupted, reply).is_some());
         }
-        drop(failure(&damaged));
+        drop(servfail(&corrupted));
     }
 }

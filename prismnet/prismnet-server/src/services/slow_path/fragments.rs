@@ -7,23 +7,27 @@ use super::HEADER_BYTES;
 const MORE_FRAGMENTS: u16 = 0x2000;
 const OFFSET: u16 = 0x1fff;
 
-/// The frames of a packet's fragments; `None`: it is malformed.
-pub(super) fn cut(frame: &[u8], mtu: usize) -> Option<Vec<Vec<u8>>> {
+/// Splits a packet into fragment frames. Returns `None` if the packet is malformed.
+pub(super) fn split(frame: &[u8], mtu: usize) -> Option<Vec<Vec<u8>>> {
     let (ethernet, packet) = frame.split_at_checked(HEADER_BYTES)?;
     let word = |at: usize| packet.get(at..)?.first_chunk().map(|bytes| u16::from_be_bytes(*bytes));
     let header_bytes = Some(usize::from(packet.first()? & 15) * 4).filter(|bytes| *bytes >= 20)?;
     let (header, payload) = packet.get(..word(2)?.into())?.split_at_checked(header_bytes)?;
-    let (position, mut payload) = (word(6)?, payload.to_vec());
-    if position & (MORE_FRAGMENTS | OFFSET) == 0 {
+    let flags_and_offset = word(6)?;
+    let mut payload = payload.to_vec();
+    if flags_and_offset & (MORE_FRAGMENTS | OFFSET) == 0 {
         complete_checksum(header, &mut payload);
     }
     let step = Some(mtu.checked_sub(header_bytes)? & !7).filter(|step| *step > 0)?;
     let fragment = |(index, part): (usize, &[u8])| {
-        let offset = u16::try_from(usize::from(position & OFFSET) + index * step / 8)
+        let offset = u16::try_from(usize::from(flags_and_offset & OFFSET) + index * step / 8)
             .ok()
             .filter(|offset| *offset <= OFFSET)?;
-        let more =
-            if (index + 1) * step < payload.len() { MORE_FRAGMENTS } else { position & MORE_FRAGMENTS };
+        let more = if (index + 1) * step < payload.len() {
+            MORE_FRAGMENTS
+        } else {
+            flags_and_offset & MORE_FRAGMENTS
+        };
         let mut header = header.to_vec();
         header[2..4].copy_from_slice(&u16::try_from(header_bytes + part.len()).ok()?.to_be_bytes());
         header[6..8].copy_from_slice(&(more | offset).to_be_bytes());
@@ -35,7 +39,8 @@ pub(super) fn cut(frame: &[u8], mtu: usize) -> Option<Vec<Vec<u8>>> {
     payload.chunks(step).enumerate().map(fragment).collect()
 }
 
-/// A sender that leaves the checksum to its card writes only the sum of the pseudo-header.
+/// Completes an offloaded checksum. With checksum offload, the sender writes only the sum of the
+/// pseudo-header.
 fn complete_checksum(header: &[u8], payload: &mut [u8]) {
     let field = match header[9] {
         6 => 16..18,
@@ -57,23 +62,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fragments_of_fragments_fit_and_make_the_packet() {
+    fn refragmented_packet_fits_mtu_and_reassembles() {
         let mut random = StdRng::seed_from_u64(1);
         for _ in 0..200 {
             let bytes: u16 = random.random_range(1..9_000);
             let payload: Vec<u8> = (0..bytes).map(|_| random.random()).collect();
             let frame = [&[0; 14][..], &[0x45, 0], &(bytes + 20).to_be_bytes(), &[0; 16], &payload].concat();
-            let (first, second) = (random.random_range(68..3_000), random.random_range(68..1_500));
-            let mut joined: Vec<u8> = Vec::new();
-            for part in cut(&frame, first).unwrap().iter().flat_map(|part| cut(part, second).unwrap()) {
-                let position = u16::from_be_bytes([part[20], part[21]]);
-                assert!(part.len() - 14 <= second && checksum(&part[14..34]) == 0);
-                assert_eq!(usize::from(position & OFFSET) * 8, joined.len());
-                joined.extend(&part[34..]);
-                assert_eq!(position & MORE_FRAGMENTS != 0, joined.len() < payload.len());
+            let first_mtu = random.random_range(68..3_000);
+            let second_mtu = random.random_range(68..1_500);
+            let mut reassembled: Vec<u8> = Vec::new();
+            for part in
+                split(&frame, first_mtu).unwrap().iter().flat_map(|part| split(part, second_mtu).unwrap())
+            {
+                let flags_and_offset = u16::from_be_bytes([part[20], part[21]]);
+                assert!(part.len() - 14 <= second_mtu && checksum(&part[14..34]) == 0);
+                assert_eq!(usize::from(flags_and_offset & OFFSET) * 8, reassembled.len());
+                reassembled.extend(&part[34..]);
+                assert_eq!(flags_and_offset & MORE_FRAGMENTS != 0, reassembled.len() < payload.len());
             }
-            assert_eq!(payload, joined);
-            assert_eq!(cut(&frame[..random.random_range(0..frame.len())], first), None);
+            assert_eq!(payload, reassembled);
+            assert_eq!(split(&frame[..random.random_range(0..frame.len())], first_mtu), None);
         }
     }
 }

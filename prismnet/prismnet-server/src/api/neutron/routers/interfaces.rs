@@ -23,40 +23,46 @@ use crate::api::neutron::{
 
 const ROUTES: &str = "routes";
 
-/// What a client says of an interface: its subnet, its port, or both. What is not said is empty.
-struct Named {
+/// Identifies a router interface by its subnet, its port or both. An omitted ID is empty.
+struct InterfaceSelector {
     subnet: String,
     port: String,
 }
 
-fn named(body: &[u8]) -> Result<Named, Fault> {
+fn parse_selector(body: &[u8]) -> Result<InterfaceSelector, Fault> {
     let mut fields = Fields::whole("interface", body)?;
     let subnet = fields.text("subnet_id")?.unwrap_or_default();
     let port = fields.text("port_id")?.unwrap_or_default();
     if subnet.is_empty() && port.is_empty() {
         return Err(Fault::invalid("Bad router request: Either subnet_id or port_id must be specified."));
     }
-    Ok(Named { subnet, port })
+    Ok(InterfaceSelector { subnet, port })
 }
 
-fn missing(router: &Router, Named { subnet, port }: &Named) -> Fault {
-    let what = format!("Interface {subnet}{port} of router {}", router.id);
-    Fault::missing("RouterInterfaceNotFound", &what)
+fn interface_not_found(router: &Router, InterfaceSelector { subnet, port }: &InterfaceSelector) -> Fault {
+    let subject = format!("Interface {subnet}{port} of router {}", router.id);
+    Fault::not_found("RouterInterfaceNotFound", &subject)
 }
 
-/// The interface that is meant.
-fn find<'a>(router: &'a Router, named: &Named) -> Result<&'a RouterInterface, Fault> {
-    let is_meant = |interface: &&RouterInterface| {
-        [(&named.subnet, &interface.subnet_id), (&named.port, &interface.port_id)]
+fn find_interface<'a>(
+    router: &'a Router,
+    selector: &InterfaceSelector,
+) -> Result<&'a RouterInterface, Fault> {
+    let is_match = |interface: &&RouterInterface| {
+        [(&selector.subnet, &interface.subnet_id), (&selector.port, &interface.port_id)]
             .iter()
-            .all(|(named, own)| named.is_empty() || named == own)
+            .all(|(requested, actual)| requested.is_empty() || requested == actual)
     };
-    router.interfaces.iter().find(is_meant).ok_or_else(|| missing(router, named))
+    router.interfaces.iter().find(is_match).ok_or_else(|| interface_not_found(router, selector))
 }
 
-async fn answer(call: &Call<'_>, router: &Router, interface: &RouterInterface) -> Result<Answer, Fault> {
+async fn interface_response(
+    call: &Call<'_>,
+    router: &Router,
+    interface: &RouterInterface,
+) -> Result<Answer, Fault> {
     let subnet = Subnet::find(call, interface.subnet_id.clone()).await?;
-    let shown = json!({
+    let body = json!({
         "id": router.id,
         "tenant_id": router.project_id,
         "project_id": router.project_id,
@@ -65,18 +71,19 @@ async fn answer(call: &Call<'_>, router: &Router, interface: &RouterInterface) -
         "subnet_id": interface.subnet_id,
         "subnet_ids": [interface.subnet_id],
     });
-    Ok(Answer(StatusCode::OK, shown))
+    Ok(Answer(StatusCode::OK, body))
 }
 
 /// `/add_router_interface`
-pub(in crate::api::neutron) async fn connect(
+pub(in crate::api::neutron) async fn add_interface(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
-    let (router, Named { mut subnet, port }) = (call.find::<Router>(&id).await?, named(&body)?);
+    let call = Call::new(&neutron, &context)?;
+    let router = call.find::<Router>(&id).await?;
+    let InterfaceSelector { mut subnet, port } = parse_selector(&body)?;
     if subnet.is_empty() {
         let fixed_ips = call.find::<Port>(&port).await?.fixed_ips;
         let missing = || Fault::invalid("Bad router request: Port has no address in any subnet.");
@@ -84,69 +91,73 @@ pub(in crate::api::neutron) async fn connect(
     }
     let request =
         ConnectSubnetRequest { project: String::new(), router: router.id, subnet: subnet.clone(), port };
-    let router = call.api.connect_subnet(call.visit.request(request)).await?.into_inner();
-    answer(&call, &router, find(&router, &Named { subnet, port: String::new() })?).await
+    let router = call.api.connect_subnet(call.context.request(request)).await?.into_inner();
+    let interface = find_interface(&router, &InterfaceSelector { subnet, port: String::new() })?;
+    interface_response(&call, &router, interface).await
 }
 
 /// `/remove_router_interface`
-pub(in crate::api::neutron) async fn disconnect(
+pub(in crate::api::neutron) async fn remove_interface(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let call = Call::new(&neutron, &visit)?;
+    let call = Call::new(&neutron, &context)?;
     let router = call.find::<Router>(&id).await?;
-    let interface = find(&router, &named(&body)?)?;
-    let answer = answer(&call, &router, interface).await?;
+    let interface = find_interface(&router, &parse_selector(&body)?)?;
+    let response = interface_response(&call, &router, interface).await?;
     let request = DisconnectSubnetRequest {
         project: String::new(),
         router: router.id.clone(),
         subnet: interface.subnet_id.clone(),
     };
-    call.api.disconnect_subnet(call.visit.request(request)).await?;
-    Ok(answer)
+    call.api.disconnect_subnet(call.context.request(request)).await?;
+    Ok(response)
 }
 
-/// Routes as a request about a router has them.
-fn told(body: &[u8]) -> Result<Vec<Value>, Fault> {
-    match Fields::read(Router::ONE, body)?.take(ROUTES) {
+fn parse_route_list(body: &[u8]) -> Result<Vec<Value>, Fault> {
+    match Fields::read(Router::SINGULAR, body)?.take(ROUTES) {
         Some(Value::Array(routes)) => Ok(routes),
-        other => Err(Fault::value(ROUTES, &other.unwrap_or_default().to_string(), "It must be a list.")),
+        other => {
+            Err(Fault::invalid_value(ROUTES, &other.unwrap_or_default().to_string(), "It must be a list."))
+        }
     }
 }
 
-fn now(router: &Router) -> Vec<Value> {
+fn current_routes(router: &Router) -> Vec<Value> {
     routes(&router.routes).as_array().cloned().unwrap_or_default()
 }
 
-/// `/add_extraroutes`: those that are there already stay.
-pub(in crate::api::neutron) async fn route(
+/// `/add_extraroutes`. Routes that already exist are ignored.
+pub(in crate::api::neutron) async fn add_extra_routes(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let (call, told) = (Call::new(&neutron, &visit)?, told(&body)?);
+    let call = Call::new(&neutron, &context)?;
+    let requested = parse_route_list(&body)?;
     let change = |router: &Router| {
-        let mut routes = now(router);
-        routes.extend(told.iter().filter(|route| !now(router).contains(route)).cloned());
+        let mut routes = current_routes(router);
+        routes.extend(requested.iter().filter(|route| !current_routes(router).contains(route)).cloned());
         json!({ ROUTES: routes })
     };
-    call.answer(call.amend::<Router>(&id, change).await?).await
+    call.respond(call.read_modify_write::<Router>(&id, change).await?).await
 }
 
-/// `/remove_extraroutes`: those that are not there are gone already.
-pub(in crate::api::neutron) async fn unroute(
+/// `/remove_extraroutes`. Routes that do not exist are ignored.
+pub(in crate::api::neutron) async fn remove_extra_routes(
     State(neutron): State<Neutron>,
     Path(id): Path<String>,
-    visit: RequestContext,
+    context: RequestContext,
     body: Bytes,
 ) -> Result<Answer, Fault> {
-    let (call, told) = (Call::new(&neutron, &visit)?, told(&body)?);
+    let call = Call::new(&neutron, &context)?;
+    let requested = parse_route_list(&body)?;
     let change = |router: &Router| {
-        let kept = now(router).into_iter().filter(|route| !told.contains(route));
-        json!({ ROUTES: kept.collect::<Vec<_>>() })
+        let remaining = current_routes(router).into_iter().filter(|route| !requested.contains(route));
+        json!({ ROUTES: remaining.collect::<Vec<_>>() })
     };
-    call.answer(call.amend::<Router>(&id, change).await?).await
+    call.respond(call.read_modify_write::<Router>(&id, change).await?).await
 }

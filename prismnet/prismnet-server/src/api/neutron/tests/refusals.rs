@@ -1,8 +1,8 @@
-//! Who gets what answer, and how refusals look.
+//! Tests of authorization and error responses.
 
 use super::*;
 
-/// What every client may ask, with an id that nobody has where one is needed, and what a viewer is told.
+/// Each method and path, with the status that a viewer gets. `ID` stands for a nonexistent ID.
 const PATHS: [(&str, &str, u16); 42] = [
     ("GET", "networks", 200),
     ("GET", "networks/ID", 404),
@@ -49,103 +49,113 @@ const PATHS: [(&str, &str, u16); 42] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_path_is_refused_to_strangers_and_changes_are_to_viewers() {
-    let site = Site::new().await;
-    let nobody = Token::generate();
+async fn all_paths_require_token_and_viewers_cannot_write() {
+    let cloud = TestCloud::new().await;
+    let unknown_token = Token::generate();
     let kinds =
         ["network", "subnet", "port", "security_group", "address_group", "router", "floatingip", "quota"];
     let body: Value = kinds.map(|kind| (kind.to_owned(), json!({}))).into_iter().collect();
-    for (method, path, of_viewer) in PATHS {
+    for (method, path, viewer_status) in PATHS {
         let path = path.replace("ID", "0191f7a0-0000-7000-8000-000000000001");
-        let (status, refused) = site.ask(&nobody, method, &path, body.clone()).await;
-        assert_eq!((status, &refused["error"]["code"]), (StatusCode::UNAUTHORIZED, &json!(401)), "{path}");
-        let (status, answer) = site.ask(&site.viewer, method, &path, body.clone()).await;
-        assert_eq!(status.as_u16(), of_viewer, "{method} {path}: {answer}");
+        let (status, response) = cloud.send(&unknown_token, method, &path, body.clone()).await;
+        assert_eq!((status, &response["error"]["code"]), (StatusCode::UNAUTHORIZED, &json!(401)), "{path}");
+        let (status, response) = cloud.send(&cloud.viewer, method, &path, body.clone()).await;
+        assert_eq!(status.as_u16(), viewer_status, "{method} {path}: {response}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_belongs_to_another_project_is_not_there() {
-    let site = Site::new().await;
-    let (network, _) = site.network("private", "10.0.0.0/24").await;
+async fn other_projects_resources_are_invisible() {
+    let cloud = TestCloud::new().await;
+    let (network, _) = cloud.network("private", "10.0.0.0/24").await;
     let path = format!("networks/{}", id(&network));
     for method in ["GET", "DELETE"] {
-        let (status, refused) = site.ask(&site.stranger, method, &path, Value::Null).await;
-        let kind = &refused["NeutronError"]["type"];
+        let (status, response) = cloud.send(&cloud.other_editor, method, &path, Value::Null).await;
+        let kind = &response["NeutronError"]["type"];
         assert_eq!((status, kind), (StatusCode::NOT_FOUND, &json!("NetworkNotFound")), "{method}");
     }
-    let outside = site.outside().await;
-    let own = site.create_by(&site.stranger, "networks", "network", json!({ "name": "private" })).await;
-    let of = async |token, query: &str| {
-        let listed = site.done(token, "GET", &format!("networks{query}"), Value::Null).await;
-        ids(&listed["networks"]).into_iter().map(str::to_owned).collect::<Vec<_>>()
+    let external = cloud.external_network().await;
+    let other_network =
+        cloud.create_as(&cloud.other_editor, "networks", "network", json!({ "name": "private" })).await;
+    let list_ids = async |token, query: &str| {
+        let response = cloud.send_ok(token, "GET", &format!("networks{query}"), Value::Null).await;
+        ids(&response["networks"]).into_iter().map(str::to_owned).collect::<Vec<_>>()
     };
     assert_eq!(
-        of(&site.stranger, "").await,
-        [id(&outside), id(&own)],
-        "an external network is for everybody"
+        list_ids(&cloud.other_editor, "").await,
+        [id(&external), id(&other_network)],
+        "an external network is visible to all projects"
     );
-    assert_eq!(of(&site.operator, "").await.len(), 3);
-    let query = format!("?tenant_id={}", own["tenant_id"].as_str().unwrap());
-    assert_eq!(of(&site.operator, &query).await, [id(&own)]);
+    assert_eq!(list_ids(&cloud.operator, "").await.len(), 3);
+    let query = format!("?tenant_id={}", other_network["tenant_id"].as_str().unwrap());
+    assert_eq!(list_ids(&cloud.operator, &query).await, [id(&other_network)]);
 }
 
-/// What a request is refused with: the code, Neutron's name of the error, and a part of its words.
-type Refusal = (u16, &'static str, &'static str);
+/// The HTTP status, Neutron's exception name, and a substring of the message.
+type ExpectedError = (u16, &'static str, &'static str);
 
-impl Site {
-    async fn refuses(&self, method: &str, path: &str, body: Value, (code, kind, words): Refusal) {
-        let (status, refused) = self.ask(&self.editor, method, path, body).await;
-        let error = &refused["NeutronError"];
-        let has_words = error["message"].as_str().is_some_and(|message| message.contains(words));
-        let is_expected = status.as_u16() == code && error["type"] == kind && has_words;
-        assert!(is_expected, "{method} {path}, {kind}: {status} {refused}");
+impl TestCloud {
+    async fn assert_rejected(
+        &self,
+        method: &str,
+        path: &str,
+        body: Value,
+        (code, kind, substring): ExpectedError,
+    ) {
+        let (status, response) = self.send(&self.editor, method, path, body).await;
+        let error = &response["NeutronError"];
+        let has_substring = error["message"].as_str().is_some_and(|message| message.contains(substring));
+        let is_expected = status.as_u16() == code && error["type"] == kind && has_substring;
+        assert!(is_expected, "{method} {path}, {kind}: {status} {response}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusal_has_neutrons_name_and_words() {
-    let site = Site::new().await;
-    let (network, subnet) = site.network("private", "10.0.0.0/30").await;
-    let port = site.create("ports", "port", json!({ "network_id": id(&network) })).await;
-    for (wanted, refusal) in [
+async fn errors_use_neutron_names_and_messages() {
+    let cloud = TestCloud::new().await;
+    let (network, subnet) = cloud.network("private", "10.0.0.0/30").await;
+    let port = cloud.create("ports", "port", json!({ "network_id": id(&network) })).await;
+    for (attributes, expected) in [
         (json!({}), (409, "IpAddressGenerationFailure", "no address left")),
         (json!({ "mac_address": port["mac_address"], "fixed_ips": [] }), (409, "MacAddressInUse", "")),
         (json!({ "fixed_ips": port["fixed_ips"] }), (409, "IpAddressAlreadyAllocated", "")),
         (json!({ "colour": "red" }), (400, "InvalidInput", "'colour'")),
     ] {
-        let mut port = wanted;
+        let mut port = attributes;
         port["network_id"] = network["id"].clone();
-        site.refuses("POST", "ports", json!({ "port": port }), refusal).await;
+        cloud.assert_rejected("POST", "ports", json!({ "port": port }), expected).await;
     }
-    let nowhere = json!({ "port": { "network_id": id(&port) } });
-    site.refuses("POST", "ports", nowhere, (404, "NetworkNotFound", "")).await;
-    for (cidr, version, words) in [
+    let unknown_network = json!({ "port": { "network_id": id(&port) } });
+    cloud.assert_rejected("POST", "ports", unknown_network, (404, "NetworkNotFound", "")).await;
+    for (cidr, version, substring) in [
         ("10.0.0.0/24", 4, "overlaps with another subnet"),
         ("10.1.0.0/24", 6, "ip_version"),
         ("x", 4, "cidr"),
     ] {
         let subnet = json!({ "network_id": id(&network), "cidr": cidr, "ip_version": version });
-        site.refuses("POST", "subnets", json!({ "subnet": subnet }), (400, "InvalidInput", words)).await;
+        cloud
+            .assert_rejected("POST", "subnets", json!({ "subnet": subnet }), (400, "InvalidInput", substring))
+            .await;
     }
-    let (network, subnet) = (format!("networks/{}", id(&network)), format!("subnets/{}", id(&subnet)));
-    let words = "one or more ports still in use on the network";
-    site.refuses("DELETE", &network, Value::Null, (409, "NetworkInUse", words)).await;
-    site.refuses("DELETE", &subnet, Value::Null, (409, "SubnetInUse", "")).await;
-    site.refuses("GET", "networks?colour=red", Value::Null, (400, "InvalidInput", "colour")).await;
-    site.refuses("POST", "trunks", json!({ "trunk": {} }), (404, "HTTPNotFound", "")).await;
+    let network = format!("networks/{}", id(&network));
+    let subnet = format!("subnets/{}", id(&subnet));
+    let substring = "one or more ports still in use on the network";
+    cloud.assert_rejected("DELETE", &network, Value::Null, (409, "NetworkInUse", substring)).await;
+    cloud.assert_rejected("DELETE", &subnet, Value::Null, (409, "SubnetInUse", "")).await;
+    cloud.assert_rejected("GET", "networks?colour=red", Value::Null, (400, "InvalidInput", "colour")).await;
+    cloud.assert_rejected("POST", "trunks", json!({ "trunk": {} }), (404, "HTTPNotFound", "")).await;
 
-    let outside = site.outside().await;
-    let unreachable = json!({ "floating_network_id": id(&outside), "port_id": id(&port) });
-    let refusal = (404, "ExternalGatewayForFloatingIPNotFound", "not reachable");
-    site.refuses("POST", "floatingips", json!({ "floatingip": unreachable }), refusal).await;
+    let external = cloud.external_network().await;
+    let unreachable = json!({ "floating_network_id": id(&external), "port_id": id(&port) });
+    let expected = (404, "ExternalGatewayForFloatingIPNotFound", "not reachable");
+    cloud.assert_rejected("POST", "floatingips", json!({ "floatingip": unreachable }), expected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rule_is_refused_in_words_that_clients_look_for() {
-    let site = Site::new().await;
-    let group = site.create("security-groups", "security_group", json!({ "name": "web" })).await;
-    for (wanted, refusal) in [
+async fn invalid_rules_use_neutron_messages() {
+    let cloud = TestCloud::new().await;
+    let group = cloud.create("security-groups", "security_group", json!({ "name": "web" })).await;
+    for (attributes, expected) in [
         (json!({ "port_range_min": 80, "port_range_max": 79 }), "port_range_min must be <= port_range_max"),
         (json!({ "port_range_max": 6 }), "port_range_min must be <= port_range_max"),
         (json!({ "port_range_min": -16 }), "Invalid value for port -16"),
@@ -158,14 +168,14 @@ async fn rule_is_refused_in_words_that_clients_look_for() {
         (json!({ "ethertype": "IPv6", "remote_ip_prefix": "10.0.0.0/8" }), "Conflicting value ethertype"),
     ] {
         let mut rule = json!({ "security_group_id": id(&group), "direction": "ingress", "protocol": "tcp" });
-        rule.as_object_mut().unwrap().extend(wanted.as_object().unwrap().clone());
+        rule.as_object_mut().unwrap().extend(attributes.as_object().unwrap().clone());
         let body = json!({ "security_group_rule": rule });
-        site.refuses("POST", "security-group-rules", body, (400, "InvalidInput", refusal)).await;
+        cloud.assert_rejected("POST", "security-group-rules", body, (400, "InvalidInput", expected)).await;
     }
     let rule = json!({ "security_group_id": id(&group), "direction": "ingress", "remote_group_id": "none" });
     let body = json!({ "security_group_rule": rule });
-    site.refuses("POST", "security-group-rules", body, (404, "SecurityGroupNotFound", "")).await;
-    let usual = json!({ "security_group": { "name": "default" } });
-    let refusal = (409, "SecurityGroupDefaultAlreadyExists", "");
-    site.refuses("POST", "security-groups", usual, refusal).await;
+    cloud.assert_rejected("POST", "security-group-rules", body, (404, "SecurityGroupNotFound", "")).await;
+    let default_group = json!({ "security_group": { "name": "default" } });
+    let expected = (409, "SecurityGroupDefaultAlreadyExists", "");
+    cloud.assert_rejected("POST", "security-groups", default_group, expected).await;
 }
