@@ -1,7 +1,7 @@
 //! The instance scheduler, with a reason for each rejected node.
 //!
-//! Pure: it is given all machines and what is wanted, and either chooses one or says for each why not. That nobody else takes the same room is made
-//! sure by whoever commits the choice: he compares what is reserved there with what was decided by.
+//! Scheduling is a pure function of the nodes and the request. The caller prevents double allocation: when it
+//! commits the choice, it checks that the node's reservations are still those that the choice was based on.
 
 mod place;
 mod refusals;
@@ -20,77 +20,77 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{PlacementRequest as Wish, Shortage as Lack};
 
-/// What virtual machines have, or machines have for them.
+/// Resources requested by an instance or offered by a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Resources {
-    /// Virtual processors.
+    /// Number of vCPUs.
     pub cpus: u32,
-    /// Memory.
+    /// Memory, in MiB.
     pub memory_mib: u64,
-    /// Room on disks.
+    /// Disk space, in GiB.
     pub disk_gib: u64,
 }
 
-/// A machine that virtual machines can be put at.
+/// A node that can host instances.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Machine {
-    /// Machines of one zone may fail together. Empty: nobody has said.
+    /// The node's failure domain. Empty if not configured.
     pub zone: String,
-    /// What it has for all virtual machines.
+    /// Total resources available to instances.
     pub capacity: Resources,
-    /// What they have already.
+    /// Resources already reserved by instances.
     pub reserved: Resources,
-    /// An operator wants no new one there.
+    /// True if an operator has closed the node to new instances.
     pub is_cordoned: bool,
-    /// Nobody hears of it.
+    /// True if the node is unreachable.
     pub is_dead: bool,
 }
 
-/// What is wanted for a virtual machine.
+/// The requirements of an instance to be scheduled.
 #[derive(Debug, Clone, Default)]
 pub struct PlacementRequest<'a> {
-    /// What it is to have.
+    /// The resources to reserve.
     pub resources: Resources,
-    /// Only this machine will do.
+    /// Restricts placement to this node.
     pub machine: Option<&'a str>,
-    /// Only these machines will do, such as those that have its data.
+    /// Restricts placement to these nodes, such as those that hold the instance's data.
     pub among: Option<&'a BTreeSet<String>>,
-    /// Only machines of this zone will do.
+    /// Restricts placement to this zone.
     pub zone: Option<&'a str>,
-    /// The group that it is in.
+    /// The instance's placement group.
     pub group: Option<Group<'a>>,
 }
 
-/// A rule for several virtual machines, and where they are.
+/// A placement group's rule and the locations of its members.
 #[derive(Debug, Clone, Copy)]
 pub struct Group<'a> {
-    /// Near each other, or away from each other.
+    /// Affinity or anti-affinity.
     pub rule: Rule,
-    /// What is one place.
+    /// Whether the rule applies to nodes or zones.
     pub domain: Domain,
-    /// Where there is no other way, the rule is broken.
+    /// If true, the rule is ignored when no node can satisfy it.
     pub is_soft: bool,
-    /// The machines that they are at.
+    /// The node of each member, by instance ID.
     pub members: &'a BTreeMap<Uuid, String>,
 }
 
-/// How virtual machines of a group are to each other.
+/// The affinity rule of a placement group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
-    /// No two at one place.
+    /// Anti-affinity: no two members share a domain.
     Apart,
-    /// All at one place.
+    /// Affinity: all members share one domain.
     Together,
 }
 
-/// What is one place for a group.
+/// The topology level at which a group's rule applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Domain {
-    /// A machine.
+    /// A single node.
     Machine,
-    /// All machines of a zone.
+    /// All nodes of a zone.
     Zone,
 }

@@ -1,4 +1,4 @@
-//! Chooses the machine for a virtual machine, in one pass over all of them.
+//! Chooses the node for an instance in a single pass over all nodes.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -7,24 +7,27 @@ use crate::{
     refusals::{Reason, Refusals, Shortage},
 };
 
-/// Machines are near equals if the same number of such parts of them would be left.
-const PARTS: u64 = 16;
+/// Free capacity is scored in steps of `1 / SCORE_MAX`, so that nodes with similar load tie.
+const SCORE_MAX: u64 = 16;
 
-/// Chooses the machine of which the largest part would be left, by the resource that would be scarcest there. So machines of all sizes fill up
-/// evenly. Among near equals, `salt` chooses: whoever places many at once, or beside others who do, takes another one each time, lest all want
-/// the same machine. The virtual machine itself is not among the members of its group.
+/// Chooses the node that would have the largest free fraction of its scarcest resource, so that nodes of all
+/// sizes fill evenly.
+///
+/// `salt` breaks ties between similarly loaded nodes. Use a different salt for each call, so that batched or
+/// concurrent placements do not all pick the same node. The group's members must not include the instance
+/// being placed.
 ///
 /// # Errors
-/// No machine will do. [`Refusals`] says for each why not.
+/// If no node is suitable. [`Refusals`] gives the reason for each candidate.
 pub fn place(
-    machines: &BTreeMap<String, Machine>,
-    wish: &PlacementRequest<'_>,
+    nodes: &BTreeMap<String, Machine>,
+    request: &PlacementRequest<'_>,
     salt: u64,
 ) -> Result<String, Refusals> {
-    let search = Search::new(machines, wish);
-    let fitting = search.candidates().filter(|(name, machine)| search.obstacle(name, machine).is_none());
-    let best = fitting.enumerate().max_by_key(|(index, (name, machine))| {
-        (search.keeps_rule(name, machine), search.parts_left(machine), lot(salt, *index as u64))
+    let search = Search::new(nodes, request);
+    let feasible = search.candidates().filter(|(name, node)| search.rejection_reason(name, node).is_none());
+    let best = feasible.enumerate().max_by_key(|(index, (name, node))| {
+        (search.satisfies_affinity(name, node), search.score(node), tie_breaker(salt, *index as u64))
     });
     match best {
         Some((_, (name, _))) => Ok(name.clone()),
@@ -32,140 +35,143 @@ pub fn place(
     }
 }
 
-/// What is wanted, and of whom.
+/// A request and the nodes it is evaluated against.
 struct Search<'a> {
-    machines: &'a BTreeMap<String, Machine>,
-    wish: &'a PlacementRequest<'a>,
-    others: Option<Others<'a>>,
+    nodes: &'a BTreeMap<String, Machine>,
+    request: &'a PlacementRequest<'a>,
+    affinity: Option<Affinity<'a>>,
 }
 
-/// The other virtual machines of a group.
-struct Others<'a> {
+/// The constraint that a group's other members impose.
+struct Affinity<'a> {
     group: Group<'a>,
-    /// Machines or zones, in order.
-    places: Vec<&'a str>,
+    /// The nodes or zones that host a member, sorted.
+    domains: Vec<&'a str>,
 }
 
-/// How much there is of one resource of a machine, and how much is wanted.
+/// The requested, free and total amounts of one resource on a node.
 struct Supply {
-    wanted: u64,
+    requested: u64,
     free: u64,
-    all: u64,
+    total: u64,
 }
 
 impl<'a> Search<'a> {
-    fn new(machines: &'a BTreeMap<String, Machine>, wish: &'a PlacementRequest<'a>) -> Self {
-        Self { machines, wish, others: wish.group.map(|group| Others::new(group, machines)) }
+    fn new(nodes: &'a BTreeMap<String, Machine>, request: &'a PlacementRequest<'a>) -> Self {
+        Self { nodes, request, affinity: request.group.map(|group| Affinity::new(group, nodes)) }
     }
 
-    /// The machines that come into question by where they are.
+    /// Returns the nodes that match the request's node and zone restrictions.
     fn candidates(&self) -> impl Iterator<Item = (&'a String, &'a Machine)> {
-        let named = match self.wish.machine {
+        let name_range = match self.request.machine {
             Some(name) => (Bound::Included(name), Bound::Included(name)),
             None => (Bound::Unbounded, Bound::Unbounded),
         };
-        let (zone, among) = (self.wish.zone, self.wish.among);
-        let machines = self.machines.range::<str, _>(named);
-        machines.filter(move |(name, machine)| {
-            zone.is_none_or(|zone| machine.zone == zone) && among.is_none_or(|among| among.contains(*name))
+        let zone = self.request.zone;
+        let among = self.request.among;
+        let nodes = self.nodes.range::<str, _>(name_range);
+        nodes.filter(move |(name, node)| {
+            zone.is_none_or(|zone| node.zone == zone) && among.is_none_or(|among| among.contains(*name))
         })
     }
 
-    /// Why one of them will not do.
-    fn obstacle(&self, name: &str, machine: &Machine) -> Option<Reason> {
-        if machine.is_dead {
+    /// Returns why a candidate is unsuitable, or `None` if the instance fits.
+    fn rejection_reason(&self, name: &str, node: &Machine) -> Option<Reason> {
+        if node.is_dead {
             return Some(Reason::Dead);
         }
-        if machine.is_cordoned {
+        if node.is_cordoned {
             return Some(Reason::Cordoned);
         }
-        if let Some(others) = &self.others
-            && !others.group.is_soft
-            && !others.allow(name, machine)
+        if let Some(affinity) = &self.affinity
+            && !affinity.group.is_soft
+            && !affinity.allows(name, node)
         {
-            return Some(Reason::Group(others.group.rule, others.group.domain));
+            return Some(Reason::Group(affinity.group.rule, affinity.group.domain));
         }
-        let [cpus, memory, disk] = supplies(machine, &self.wish.resources);
-        let memory = || memory.lack().map(Reason::Memory);
-        let disk = || disk.lack().map(Reason::Disk);
-        cpus.lack().map(Reason::Cpus).or_else(memory).or_else(disk)
+        let [cpus, memory, disk] = supplies(node, &self.request.resources);
+        let memory = || memory.shortage().map(Reason::Memory);
+        let disk = || disk.shortage().map(Reason::Disk);
+        cpus.shortage().map(Reason::Cpus).or_else(memory).or_else(disk)
     }
 
-    /// Whether the rule of the group is kept there, as it is wherever there is no obstacle, unless it is soft.
-    fn keeps_rule(&self, name: &str, machine: &Machine) -> bool {
-        self.others.as_ref().is_none_or(|others| others.allow(name, machine))
+    /// Whether the node satisfies the group's rule. A feasible node can only violate a soft rule.
+    fn satisfies_affinity(&self, name: &str, node: &Machine) -> bool {
+        self.affinity.as_ref().is_none_or(|affinity| affinity.allows(name, node))
     }
 
-    /// How much would be left of a machine that has no obstacle. What is not wanted does not count.
-    fn parts_left(&self, machine: &Machine) -> u64 {
-        let wanted = supplies(machine, &self.wish.resources).into_iter().filter(|supply| supply.wanted > 0);
-        wanted
-            .map(|Supply { wanted, free, all }| (free - wanted).saturating_mul(PARTS) / all)
+    /// Scores a feasible node by the fraction that would remain free. Only requested resources count.
+    fn score(&self, node: &Machine) -> u64 {
+        let requested =
+            supplies(node, &self.request.resources).into_iter().filter(|supply| supply.requested > 0);
+        requested
+            .map(|Supply { requested, free, total }| (free - requested).saturating_mul(SCORE_MAX) / total)
             .min()
-            .unwrap_or(PARTS)
+            .unwrap_or(SCORE_MAX)
     }
 
     fn refusals(&self) -> Refusals {
         let reason =
-            |(name, machine): (&String, &Machine)| Some((name.clone(), self.obstacle(name, machine)?));
+            |(name, node): (&String, &Machine)| Some((name.clone(), self.rejection_reason(name, node)?));
         Refusals {
-            machine: self.wish.machine.map(str::to_owned),
-            zone: self.wish.zone.map(str::to_owned),
+            node: self.request.machine.map(str::to_owned),
+            zone: self.request.zone.map(str::to_owned),
             reasons: self.candidates().filter_map(reason).collect(),
         }
     }
 }
 
-impl<'a> Others<'a> {
-    fn new(group: Group<'a>, machines: &'a BTreeMap<String, Machine>) -> Self {
-        let at = group.members.values();
-        let mut places: Vec<&str> = match group.domain {
-            Domain::Machine => at.map(String::as_str).collect(),
-            // A machine that is gone is in no zone.
-            Domain::Zone => at.filter_map(|name| Some(machines.get(name)?.zone.as_str())).collect(),
+impl<'a> Affinity<'a> {
+    fn new(group: Group<'a>, nodes: &'a BTreeMap<String, Machine>) -> Self {
+        let member_nodes = group.members.values();
+        let mut domains: Vec<&str> = match group.domain {
+            Domain::Machine => member_nodes.map(String::as_str).collect(),
+            // A removed node has no zone.
+            Domain::Zone => member_nodes.filter_map(|name| Some(nodes.get(name)?.zone.as_str())).collect(),
         };
-        places.sort_unstable();
-        places.dedup();
-        Self { group, places }
+        domains.sort_unstable();
+        domains.dedup();
+        Self { group, domains }
     }
 
-    /// Whether one more may be at a machine.
-    fn allow(&self, name: &str, machine: &Machine) -> bool {
-        let place = match self.group.domain {
+    /// Whether the rule allows another member on the node.
+    fn allows(&self, name: &str, node: &Machine) -> bool {
+        let domain = match self.group.domain {
             Domain::Machine => name,
-            Domain::Zone => machine.zone.as_str(),
+            Domain::Zone => node.zone.as_str(),
         };
-        let is_near = self.places.binary_search(&place).is_ok();
+        let has_member = self.domains.binary_search(&domain).is_ok();
         match self.group.rule {
-            Rule::Apart => !is_near,
-            Rule::Together => is_near || self.group.members.is_empty(),
+            Rule::Apart => !has_member,
+            Rule::Together => has_member || self.group.members.is_empty(),
         }
     }
 }
 
-fn supplies(machine: &Machine, wanted: &Resources) -> [Supply; 3] {
-    let Machine { capacity, reserved, .. } = machine;
-    let supply = |wanted, all: u64, reserved| Supply { wanted, free: all.saturating_sub(reserved), all };
+fn supplies(node: &Machine, requested: &Resources) -> [Supply; 3] {
+    let Machine { capacity, reserved, .. } = node;
+    let supply =
+        |requested, total: u64, reserved| Supply { requested, free: total.saturating_sub(reserved), total };
     [
-        supply(wanted.cpus.into(), capacity.cpus.into(), reserved.cpus.into()),
-        supply(wanted.memory_mib, capacity.memory_mib, reserved.memory_mib),
-        supply(wanted.disk_gib, capacity.disk_gib, reserved.disk_gib),
+        supply(requested.cpus.into(), capacity.cpus.into(), reserved.cpus.into()),
+        supply(requested.memory_mib, capacity.memory_mib, reserved.memory_mib),
+        supply(requested.disk_gib, capacity.disk_gib, reserved.disk_gib),
     ]
 }
 
 impl Supply {
-    fn lack(&self) -> Option<Shortage> {
-        let Self { wanted, free, .. } = *self;
-        (wanted > free).then_some(Shortage { wanted, free })
+    fn shortage(&self) -> Option<Shortage> {
+        let Self { requested, free, .. } = *self;
+        (requested > free).then_some(Shortage { wanted: requested, free })
     }
 }
 
-/// What a machine draws. All salts together favour none (the last step of SplitMix64).
-fn lot(salt: u64, index: u64) -> u64 {
-    let mut drawn = salt ^ index;
-    drawn = (drawn ^ (drawn >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    drawn = (drawn ^ (drawn >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    drawn ^ (drawn >> 31)
+/// Returns a pseudorandom rank that favours no node across salts (the SplitMix64 finalizer).
+fn tie_breaker(salt: u64, index: u64) -> u64 {
+    let mut hash = salt ^ index;
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
 }
 
 #[cfg(test)]

@@ -4,106 +4,107 @@ use std::{cmp::Reverse, collections::BTreeMap, fmt, mem::discriminant};
 
 use crate::{Domain, Rule};
 
-/// Why a virtual machine is not put at a machine. If there are several reasons, the first of these.
+/// Why a node was rejected. If several reasons apply, the first variant is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reason {
-    /// Nobody hears of it.
+    /// The node is unreachable.
     Dead,
-    /// An operator wants no new one there.
+    /// An operator has closed the node to new instances.
     Cordoned,
-    /// The rule of its group, and what is one place there.
+    /// Placement on the node would violate the group's rule.
     Group(Rule, Domain),
-    /// Too few virtual processors.
+    /// Too few vCPUs.
     Cpus(Shortage),
     /// Too little memory, in MiB.
     Memory(Shortage),
-    /// Too little room on its disks, in GiB.
+    /// Too little disk space, in GiB.
     Disk(Shortage),
 }
 
-/// How much is wanted, and how much less there is.
+/// A request for more of a resource than a node has free.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shortage {
-    /// For the virtual machine.
+    /// The amount that the instance requests.
     pub wanted: u64,
-    /// At the machine.
+    /// The amount free on the node.
     pub free: u64,
 }
 
-/// Why a virtual machine is put nowhere.
+/// Why an instance could not be scheduled on any node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Refusals {
-    /// The only machine that would have done.
-    pub(crate) machine: Option<String>,
-    /// The only zone that would have done.
+    /// The node that the request was restricted to.
+    pub(crate) node: Option<String>,
+    /// The zone that the request was restricted to.
     pub(crate) zone: Option<String>,
     pub(crate) reasons: BTreeMap<String, Reason>,
 }
 
-/// Machines that will not do for the same reason.
-struct Alike<'a> {
-    /// Of the one that comes nearest to what is wanted.
+/// Nodes rejected for the same kind of reason.
+struct ReasonGroup<'a> {
+    /// The reason of the node with the smallest shortage.
     reason: Reason,
     count: usize,
-    first: &'a str,
+    first_node: &'a str,
 }
 
 impl Refusals {
-    /// The machines that come into question by where they are, each with its reason.
+    /// Returns the reason for each node that matched the request's node and zone restrictions.
     pub fn reasons(&self) -> &BTreeMap<String, Reason> {
         &self.reasons
     }
 
-    /// The most frequent reason comes first.
-    fn grouped(&self) -> Vec<Alike<'_>> {
-        let mut groups: Vec<Alike<'_>> = Vec::new();
+    /// Groups the nodes by reason, most frequent first.
+    fn grouped(&self) -> Vec<ReasonGroup<'_>> {
+        let mut groups: Vec<ReasonGroup<'_>> = Vec::new();
         for (name, &reason) in &self.reasons {
-            match groups.iter_mut().find(|alike| discriminant(&alike.reason) == discriminant(&reason)) {
-                Some(alike) => {
-                    alike.count += 1;
-                    if reason.free() > alike.reason.free() {
-                        alike.reason = reason;
+            match groups.iter_mut().find(|group| discriminant(&group.reason) == discriminant(&reason)) {
+                Some(group) => {
+                    group.count += 1;
+                    if reason.free() > group.reason.free() {
+                        group.reason = reason;
                     }
                 }
-                None => groups.push(Alike { reason, count: 1, first: name }),
+                None => groups.push(ReasonGroup { reason, count: 1, first_node: name }),
             }
         }
-        groups.sort_by_key(|alike| Reverse(alike.count));
+        groups.sort_by_key(|group| Reverse(group.count));
         groups
     }
 }
 
 impl fmt::Display for Refusals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { machine, zone, reasons } = self;
+        let Self { node, zone, reasons } = self;
         if reasons.is_empty() {
-            let machine = machine.as_ref().map(|machine| format!(" {machine:?}")).unwrap_or_default();
+            let node = node.as_ref().map(|node| format!(" {node:?}")).unwrap_or_default();
             let zone = zone.as_ref().map(|zone| format!(" in zone {zone:?}")).unwrap_or_default();
-            return write!(f, "there is no node{machine}{zone}");
+            return write!(f, "there is no node{node}{zone}");
         }
         if let Some(zone) = zone {
             write!(f, "in zone {zone:?}, ")?;
         }
-        for (index, alike) in self.grouped().iter().enumerate() {
-            write!(f, "{}{alike}", if index == 0 { "" } else { "; " })?;
+        for (index, group) in self.grouped().iter().enumerate() {
+            write!(f, "{}{group}", if index == 0 { "" } else { "; " })?;
         }
         Ok(())
     }
 }
 
-impl fmt::Display for Alike<'_> {
+impl fmt::Display for ReasonGroup<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { reason, count, first } = self;
-        let is_one = *count == 1;
-        match is_one {
-            true => f.write_str(first)?,
-            false => write!(f, "{} nodes", digits(*count as u64))?,
+        let Self { reason, count, first_node } = self;
+        let is_singular = *count == 1;
+        match is_singular {
+            true => f.write_str(first_node)?,
+            false => write!(f, "{} nodes", format_thousands(*count as u64))?,
         }
-        let either = |one: &'static str, many: &'static str| if is_one { one } else { many };
-        let (has, is) = (either("has", "have"), either("is", "are"));
+        let inflect = |one: &'static str, many: &'static str| if is_singular { one } else { many };
+        let has = inflect("has", "have");
+        let is = inflect("is", "are");
         match reason {
-            Reason::Dead => write!(f, " {} not answer", either("does", "do")),
-            Reason::Cordoned => write!(f, " {} no new instances", either("takes", "take")),
+            Reason::Dead => write!(f, " {} not answer", inflect("does", "do")),
+            Reason::Cordoned => write!(f, " {} no new instances", inflect("takes", "take")),
             Reason::Group(Rule::Apart, Domain::Machine) => {
                 write!(f, " {has} an instance of the group already")
             }
@@ -112,42 +113,48 @@ impl fmt::Display for Alike<'_> {
             }
             Reason::Group(Rule::Together, Domain::Machine) => write!(f, " {is} not where the group is"),
             Reason::Group(Rule::Together, Domain::Zone) => write!(f, " {is} not in the zone of the group"),
-            Reason::Cpus(lack) => write!(f, " {has} too few processors: {}", lack.words("", is_one)),
-            Reason::Memory(lack) => write!(f, " {has} too little memory: {}", lack.words(" MiB", is_one)),
-            Reason::Disk(lack) => write!(f, " {has} too little disk space: {}", lack.words(" GiB", is_one)),
+            Reason::Cpus(shortage) => {
+                write!(f, " {has} too few processors: {}", shortage.describe("", is_singular))
+            }
+            Reason::Memory(shortage) => {
+                write!(f, " {has} too little memory: {}", shortage.describe(" MiB", is_singular))
+            }
+            Reason::Disk(shortage) => {
+                write!(f, " {has} too little disk space: {}", shortage.describe(" GiB", is_singular))
+            }
         }
     }
 }
 
 impl Reason {
-    /// How much there is of what is lacking.
+    /// Returns the free amount of the insufficient resource.
     fn free(self) -> u64 {
         match self {
-            Self::Cpus(lack) | Self::Memory(lack) | Self::Disk(lack) => lack.free,
+            Self::Cpus(shortage) | Self::Memory(shortage) | Self::Disk(shortage) => shortage.free,
             Self::Dead | Self::Cordoned | Self::Group(..) => 0,
         }
     }
 }
 
 impl Shortage {
-    fn words(self, unit: &str, is_one: bool) -> String {
+    fn describe(self, unit: &str, is_singular: bool) -> String {
         let are = |count| if count == 1 { "is" } else { "are" };
-        let Self { wanted, free } = self;
-        let wanted = format!("{}{unit} {} wanted", digits(wanted), are(wanted));
+        let Self { wanted: requested, free } = self;
+        let requested = format!("{}{unit} {} wanted", format_thousands(requested), are(requested));
         match free {
-            0 => format!("{wanted}, none is free"),
+            0 => format!("{requested}, none is free"),
             _ => format!(
-                "{wanted}, {}{} {} free",
-                if is_one { "" } else { "at most " },
-                digits(free),
+                "{requested}, {}{} {} free",
+                if is_singular { "" } else { "at most " },
+                format_thousands(free),
                 are(free)
             ),
         }
     }
 }
 
-/// A number as people read it, such as 2,048.
-fn digits(number: u64) -> String {
+/// Formats a number with thousands separators, such as 2,048.
+fn format_thousands(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -163,13 +170,13 @@ fn digits(number: u64) -> String {
 mod tests {
     use super::*;
 
-    fn told(reasons: &[(&str, Reason)]) -> String {
+    fn render(reasons: &[(&str, Reason)]) -> String {
         let reasons = reasons.iter().map(|(name, reason)| ((*name).to_owned(), *reason)).collect();
-        Refusals { machine: None, zone: None, reasons }.to_string()
+        Refusals { node: None, zone: None, reasons }.to_string()
     }
 
     #[test]
-    fn machines_with_the_same_reason_are_named_together() {
+    fn nodes_are_grouped_by_reason() {
         let memory = |free| Reason::Memory(Shortage { wanted: 2_048, free });
         let reasons = [
             ("node-1", memory(0)),
@@ -178,14 +185,14 @@ mod tests {
             ("node-4", Reason::Cordoned),
         ];
         assert_eq!(
-            told(&reasons),
+            render(&reasons),
             "3 nodes have too little memory: 2,048 MiB are wanted, at most 512 are free; node-4 takes no new instances"
         );
     }
 
     #[test]
-    fn each_reason_is_a_sentence_for_one_and_for_many() {
-        let lack = |wanted, free| Shortage { wanted, free };
+    fn reasons_have_singular_and_plural_forms() {
+        let shortage = |requested, free| Shortage { wanted: requested, free };
         for (reason, one, many) in [
             (Reason::Dead, "a does not answer", "2 nodes do not answer"),
             (
@@ -199,30 +206,29 @@ mod tests {
                 "2 nodes are not in the zone of the group",
             ),
             (
-                Reason::Cpus(lack(8, 1)),
+                Reason::Cpus(shortage(8, 1)),
                 "a has too few processors: 8 are wanted, 1 is free",
                 "2 nodes have too few processors: 8 are wanted, at most 1 is free",
             ),
             (
-                Reason::Disk(lack(1_234_567, 0)),
+                Reason::Disk(shortage(1_234_567, 0)),
                 "a has too little disk space: 1,234,567 GiB are wanted, none is free",
                 "2 nodes have too little disk space: 1,234,567 GiB are wanted, none is free",
             ),
         ] {
-            assert_eq!(told(&[("a", reason)]), one);
-            assert_eq!(told(&[("a", reason), ("b", reason)]), many);
+            assert_eq!(render(&[("a", reason)]), one);
+            assert_eq!(render(&[("a", reason), ("b", reason)]), many);
         }
     }
 
     #[test]
-    fn where_it_was_looked_for_is_told() {
-        let refused = |machine: Option<&str>, zone: Option<&str>, reasons| {
-            Refusals { machine: machine.map(str::to_owned), zone: zone.map(str::to_owned), reasons }
-                .to_string()
+    fn message_names_requested_node_and_zone() {
+        let message = |node: Option<&str>, zone: Option<&str>, reasons| {
+            Refusals { node: node.map(str::to_owned), zone: zone.map(str::to_owned), reasons }.to_string()
         };
-        assert_eq!(refused(None, None, BTreeMap::new()), "there is no node");
-        assert_eq!(refused(Some("a"), Some("b"), BTreeMap::new()), r#"there is no node "a" in zone "b""#);
+        assert_eq!(message(None, None, BTreeMap::new()), "there is no node");
+        assert_eq!(message(Some("a"), Some("b"), BTreeMap::new()), r#"there is no node "a" in zone "b""#);
         let reasons = BTreeMap::from([("a".to_owned(), Reason::Dead)]);
-        assert_eq!(refused(None, Some("b"), reasons), r#"in zone "b", a does not answer"#);
+        assert_eq!(message(None, Some("b"), reasons), r#"in zone "b", a does not answer"#);
     }
 }
