@@ -1,5 +1,5 @@
-//! The control API: thin shells over [`crate::editor`], [`crate::status`] and the machine's part. A request is let in, what it names is found, and
-//! it is carried out; no rule stands here.
+//! The control API: thin handlers over [`crate::editor`], [`crate::status`] and the node agent. A handler
+//! authorizes the request, resolves names and delegates. Business rules live elsewhere.
 
 mod backups;
 mod concurrency;
@@ -32,7 +32,8 @@ use tonic::Status;
 use uuid::Uuid;
 
 pub(crate) use self::{
-    concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, image_gc::clear, peers::Peers,
+    concurrency::Concurrency, detached::DetachedTasks, ec2::InstanceLocation, image_gc::run_image_gc,
+    peers::Peers,
 };
 use crate::{
     backups::Targets,
@@ -46,7 +47,7 @@ use crate::{
 
 type Caller = tenancy::Caller<tenancy::Computing>;
 
-/// What every call works with.
+/// State shared by all API handlers.
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) editor: Editor,
@@ -54,71 +55,79 @@ pub(crate) struct Api {
     pub(crate) projects: Projects,
     pub(crate) images: Images,
     pub(crate) networks: Networks,
-    /// The machine that this process drives, if it drives one.
+    /// The local node's reconciler, if this process runs instances.
     pub(crate) reconciler: Option<Reconciler>,
     pub(crate) peers: Peers,
-    pub(crate) errands: DetachedTasks,
-    pub(crate) spot: InstanceLocation,
+    pub(crate) detached: DetachedTasks,
+    pub(crate) location: InstanceLocation,
     pub(crate) backups: Targets,
     pub(crate) concurrency: Concurrency,
     /// Open when every node enforces the backup quota.
     pub(crate) isolation: FeatureGate,
 }
 
-/// Something in a project, by its id.
+/// A resource's project and ID.
 #[derive(Debug)]
-struct Place {
+struct ResourceRef {
     project: String,
     id: Uuid,
 }
 
 impl Api {
-    /// Finds something by its id or name. Who may know of all projects need not say in which one an id is.
-    async fn find(&self, caller: &Caller, project: &str, kind: Kind, named: &str) -> Result<Place, Status> {
-        let own = self.projects.resolve(caller, project).await?;
-        let id = self.editor.id(kind, &own, named).await?;
+    /// Resolves an ID or name. A caller with access to all projects may omit the project when giving an ID.
+    async fn find(
+        &self,
+        caller: &Caller,
+        project: &str,
+        kind: Kind,
+        id_or_name: &str,
+    ) -> Result<ResourceRef, Status> {
+        let resolved_project = self.projects.resolve(caller, project).await?;
+        let id = self.editor.resolve_id(kind, &resolved_project, id_or_name).await?;
         if caller.spans_projects(project)
-            && named.parse::<Uuid>().is_ok()
-            && let Some(project) = self.editor.home(id).await.map_err(EditError::from)?
+            && id_or_name.parse::<Uuid>().is_ok()
+            && let Some(project) = self.editor.owning_project(id).await.map_err(EditError::from)?
         {
-            return Ok(Place { project, id });
+            return Ok(ResourceRef { project, id });
         }
-        Ok(Place { project: own, id })
+        Ok(ResourceRef { project: resolved_project, id })
     }
 
-    /// Something of a project, by its id or name.
+    /// Reads a project's resource by ID or name.
     async fn get<E: Entity>(
         &self,
         caller: &Caller,
         project: &str,
-        (kind, named): (Kind, &str),
+        (kind, id_or_name): (Kind, &str),
     ) -> Result<Stored<E>, Status> {
-        let Place { project, id } = self.find(caller, project, kind, named).await?;
+        let ResourceRef { project, id } = self.find(caller, project, kind, id_or_name).await?;
         Ok(self.editor.get(kind, &project, id).await?)
     }
 
-    /// A page of the objects of a kind in a project; of those that a caller may know of, if none is named.
+    /// Lists a page of a project's resources of one kind. Without a project, lists all that the caller may
+    /// see.
     async fn list<E: Entity>(
         &self,
         caller: &Caller,
         (kind, project): (Kind, &str),
         page: (u32, &str),
-        is_wanted: impl Fn(&E) -> bool,
+        filter: impl Fn(&E) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
         let scope = self.projects.scope(caller, project).await?;
-        self.page(&keys::all(kind, scope.as_deref()), page, |stored| is_wanted(&stored.record)).await
+        self.page(&keys::collection_prefix(kind, scope.as_deref()), page, |stored| filter(&stored.record))
+            .await
     }
 
-    /// A page of the objects under a prefix that are wanted.
+    /// Lists a page of the records under `prefix` that pass the filter.
     async fn page<E: Entity>(
         &self,
         prefix: &str,
         page: (u32, &str),
-        is_wanted: impl Fn(&Stored<E>) -> bool,
+        filter: impl Fn(&Stored<E>) -> bool,
     ) -> Result<Listed<Stored<E>>, Status> {
-        let read = |found: &Record| Ok::<_, StoreError>(Some(Stored::<E>::read(found)?).filter(&is_wanted));
-        let listed = photon_records::page(self.editor.store(), prefix, page, read).await;
-        Ok(listed.map_err(EditError::from)?)
+        let read = |record: &Record| Ok::<_, StoreError>(Some(Stored::<E>::read(record)?).filter(&filter));
+        let listing = photon_records::page(self.editor.store(), prefix, page, read).await;
+        Ok(listing.map_err(EditError::from)?)
     }
 }
 

@@ -3,12 +3,12 @@
 //! ```text
 //! manifests/<project>/<instance>/<id>   JSON: the instance, and the index pages of each disk
 //! chunks/<instance>/<SHA-256>           zstd: 1 MiB of a disk, an index page, or the state of a TPM
-//! locks/<instance>/<kind>/<id>          empty: somebody writes a backup, or prunes
+//! locks/<instance>/<kind>/<id>          empty: a backup or prune is in progress
 //! usage/<project>/<instance>/<chunks>   empty: the number of chunks, or `pending`
 //! ```
 //!
-//! An index page has the digests of 1,024 chunks; 32 zero bytes stand for a chunk of zeros. Every backup names all of its chunks, so any one can be
-//! deleted. The manifest is written last.
+//! An index page holds the digests of 1,024 chunks; 32 zero bytes stand for a chunk of zeros. Every backup
+//! references all of its chunks, so backups can be deleted independently. The manifest is written last.
 
 mod chunks;
 mod prune;
@@ -30,7 +30,7 @@ use crate::hardware::Hardware;
 /// The version of this layout.
 pub(crate) const FORMAT: u32 = 1;
 
-/// One backup.
+/// The description of one backup.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     pub(crate) format: u32,
@@ -47,7 +47,7 @@ pub(crate) struct Manifest {
     pub(crate) created_unix_ms: u64,
 }
 
-/// A disk in it. Digests are in hexadecimal digits.
+/// A disk in a backup. Digests are hex-encoded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct ManifestDisk {
     pub(crate) volume: Uuid,

@@ -8,7 +8,7 @@ use std::{
 };
 
 use metadata_store::MetadataConfig;
-use photon_registry::{About, RegistryConfig};
+use photon_registry::{RegistryConfig, ServiceInfo};
 use photon_runtime::{
     AuthConfig, CommonRef, ConfigError, Context, HasCommon, LogConfig, Secret, ServerConfig, Service as _,
     TlsConfig, machine,
@@ -19,16 +19,16 @@ pub use self::ec2::Ec2Config;
 use crate::PlasmaVmc;
 
 const ZONE_BYTES_MAX: usize = 63;
-/// How many users guests have, one each.
-const USERS: u32 = 65_536;
-/// Between those that systemd gives to containers and those that it keeps for itself, nobody has any.
-const FIRST_USER: u32 = 1_900_000_000;
-/// Linux has no user of the last number.
-const FIRST_USER_MAX: u32 = u32::MAX - USERS;
-/// What S3 takes as the name of a bucket.
+/// The number of UIDs reserved for guests, one per guest.
+const GUEST_UID_COUNT: u32 = 65_536;
+/// Lies in the unused range between systemd's container UIDs and its reserved ones.
+const DEFAULT_FIRST_UID: u32 = 1_900_000_000;
+/// `u32::MAX` is not a valid UID on Linux.
+const FIRST_UID_MAX: u32 = u32::MAX - GUEST_UID_COUNT;
+/// The valid lengths of an S3 bucket name.
 const BUCKET_BYTES: std::ops::RangeInclusive<usize> = 3..=63;
 
-/// Everything that can be configured.
+/// The server's configuration file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -36,28 +36,29 @@ pub struct Config {
     pub server: ServerConfig,
     /// The certificate of the process.
     pub tls: TlsConfig,
-    /// Who may use the control API.
+    /// Authentication for the control API.
     pub auth: AuthConfig,
-    /// What is logged.
+    /// Logging.
     pub log: LogConfig,
-    /// Where instances are kept.
+    /// The metadata store.
     pub metadata: MetadataConfig,
-    /// Where the control API is registered, so that others find it.
+    /// The service registry in which the control API is advertised.
     pub registry: RegistryConfig,
-    /// The machine's part: instances run here. Without this section, the process serves the control API alone.
+    /// Runs instances on this node. Without this section, the process only serves the control API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeConfig>,
-    /// Where the data of images is. Without this section, there are no images.
+    /// Object storage for image data. Without this section, images are unavailable.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub images: Option<ImagesConfig>,
-    /// Whose networks instances are in.
+    /// The PrismNET service that provides instances' networks.
     pub networks: NetworksConfig,
-    /// Where EC2's API is spoken. Without this section, it is not.
+    /// The EC2-compatible API. Disabled without this section.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ec2: Option<Ec2Config>,
-    /// Where the machine keeps its guests with their disks, and images while they are in use or on their way.
+    /// The directory for guest state, disks, and images that are in use or being transferred.
     pub data_dir: PathBuf,
-    /// The keys that the secrets of backup targets are sealed under. Without it, backups go to the storage of images only.
+    /// The file with the keys that encrypt backup targets' secrets. Without it, backups can only go to the
+    /// image storage.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sealing_keys_file: Option<PathBuf>,
 }
@@ -66,25 +67,26 @@ pub struct Config {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
-    /// What the machine is called, by PrismNET as well. No two have the same name. Empty: the host's name.
+    /// The node's unique name, which must match its name in PrismNET. Default: the host name.
     pub name: String,
-    /// Where it stands. Machines of one zone may fail together.
+    /// The node's failure domain.
     pub zone: String,
-    /// Where other machines write to the copies of their volumes that are here. Default: where the control API is reached.
+    /// The address at which other nodes write to their volume replicas on this node. Default: the control
+    /// API's address.
     pub address: Option<IpAddr>,
     /// How processors are virtualized.
     pub accelerator: Accelerate,
-    /// The program of QEMU; without a folder, it is looked for in `PATH`.
+    /// The QEMU executable. A bare name is looked up in `PATH`.
     pub qemu: PathBuf,
-    /// How many virtual processors instances may have here. Default: 4 for each that the machine has.
+    /// The vCPUs available to instances. Default: 4 per host CPU.
     pub cpus: Option<u32>,
-    /// How much memory they may have. Default: all but 1 GiB.
+    /// The memory available to instances. Default: all but 1 GiB.
     pub memory_mib: Option<u64>,
-    /// How much room their disks may take. Default: what is free in `data_dir`.
+    /// The disk space available to volumes. Default: the free space in `data_dir`.
     pub disk_gib: Option<u64>,
-    /// The first of 65,536 user ids that nobody else has. Each guest runs as one of them.
+    /// The first of 65,536 otherwise unused UIDs. Each guest runs as one of them.
     pub first_user: u32,
-    /// The folder with UEFI firmware, as the Debian package `ovmf` has it.
+    /// The directory with UEFI firmware, laid out as in Debian's `ovmf` package.
     pub ovmf_dir: PathBuf,
 }
 
@@ -92,28 +94,28 @@ pub struct NodeConfig {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Accelerate {
-    /// By the processor, if it does so fast enough; otherwise by QEMU.
+    /// KVM if it is available and fast enough, otherwise TCG.
     #[default]
     Auto,
-    /// By the processor (KVM). Where that is not there, the process does not start.
+    /// Hardware virtualization. The process fails to start if KVM is unavailable.
     Kvm,
-    /// By QEMU (TCG), which emulates them.
+    /// Software emulation by QEMU.
     Tcg,
 }
 
-/// `[images]`: object storage that speaks S3, LightningSTOR's or another one.
+/// `[images]`: LightningSTOR or any other S3-compatible object storage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImagesConfig {
-    /// Its URL.
+    /// The S3 endpoint's URL.
     pub endpoint: String,
-    /// What requests are signed for.
+    /// The region used in request signatures.
     pub region: String,
-    /// The bucket that images are in. It is made if it is not there.
+    /// The bucket for images. It is created if missing.
     pub bucket: String,
     /// The access key's id.
     pub access_key: String,
-    /// Its secret.
+    /// The access key's secret.
     pub secret_key: Secret,
 }
 
@@ -121,7 +123,7 @@ pub struct ImagesConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworksConfig {
-    /// URL of its control API, which is called with this process's own certificate.
+    /// The URL of PrismNET's control API, which is called with this process's certificate.
     pub api: String,
 }
 
@@ -155,7 +157,7 @@ impl Default for NodeConfig {
             cpus: None,
             memory_mib: None,
             disk_gib: None,
-            first_user: FIRST_USER,
+            first_user: DEFAULT_FIRST_UID,
             ovmf_dir: PathBuf::from("/usr/share/OVMF"),
         }
     }
@@ -186,7 +188,7 @@ impl HasCommon for Config {
 }
 
 impl Config {
-    /// Checks what the types do not say.
+    /// Validates the constraints that the types cannot express.
     pub(crate) fn check(&self) -> Result<(), ConfigError> {
         self.node.as_ref().map_or(Ok(()), |node| node.check(&self.data_dir))?;
         self.images.as_ref().map_or(Ok(()), ImagesConfig::check)?;
@@ -196,10 +198,10 @@ impl Config {
         self.registry.check_reached_at(self.server.listen)
     }
 
-    /// Where other machines ask this process, as a URL.
-    pub(crate) fn asked_at(&self, context: &Context) -> String {
+    /// Returns the URL at which other nodes reach this process.
+    pub(crate) fn advertised_url(&self, context: &Context) -> String {
         match self.registry.address.is_empty() {
-            true => About::control_api(PlasmaVmc::NAME, context).address,
+            true => ServiceInfo::control_api(PlasmaVmc::NAME, context).address,
             false => self.registry.address.clone(),
         }
     }
@@ -208,8 +210,8 @@ impl Config {
 impl NodeConfig {
     fn check(&self, data_dir: &Path) -> Result<(), ConfigError> {
         machine::check(&self.name)?;
-        let is_char = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
-        if self.zone.len() > ZONE_BYTES_MAX || !self.zone.bytes().all(is_char) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+        if self.zone.len() > ZONE_BYTES_MAX || !self.zone.bytes().all(is_allowed) {
             let accepted = format!("at most {ZONE_BYTES_MAX} letters, digits, '.', '_' and '-'");
             return Err(ConfigError::invalid("node.zone", format!("{:?}", self.zone), accepted));
         }
@@ -224,12 +226,13 @@ impl NodeConfig {
             ("node.memory_mib", self.memory_mib),
             ("node.disk_gib", self.disk_gib),
         ];
-        if let Some((key, _)) = capacity.into_iter().find(|(_, found)| *found == Some(0)) {
+        if let Some((key, _)) = capacity.into_iter().find(|(_, value)| *value == Some(0)) {
             return Err(ConfigError::invalid(key, "0", "at least 1"));
         }
-        if !(USERS..=FIRST_USER_MAX).contains(&self.first_user) {
-            let accepted =
-                format!("{USERS} to {FIRST_USER_MAX}, the first of {USERS} that are otherwise unused");
+        if !(GUEST_UID_COUNT..=FIRST_UID_MAX).contains(&self.first_user) {
+            let accepted = format!(
+                "{GUEST_UID_COUNT} to {FIRST_UID_MAX}, the first of {GUEST_UID_COUNT} that are otherwise unused"
+            );
             return Err(ConfigError::invalid("node.first_user", self.first_user.to_string(), accepted));
         }
         if !data_dir.is_absolute() {
@@ -239,8 +242,8 @@ impl NodeConfig {
         Ok(())
     }
 
-    /// What the machine is called.
-    pub(crate) fn machine(&self) -> Result<String, ConfigError> {
+    /// Returns the configured name, or else the host name.
+    pub(crate) fn node_name(&self) -> Result<String, ConfigError> {
         machine::name(&self.name)
     }
 }
@@ -248,8 +251,8 @@ impl NodeConfig {
 impl ImagesConfig {
     fn check(&self) -> Result<(), ConfigError> {
         check_url("images.endpoint", &self.endpoint)?;
-        let is_char = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
-        if !BUCKET_BYTES.contains(&self.bucket.len()) || !self.bucket.bytes().all(is_char) {
+        let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
+        if !BUCKET_BYTES.contains(&self.bucket.len()) || !self.bucket.bytes().all(is_allowed) {
             let accepted = "3 to 63 lowercase letters, digits, '-' and '.'";
             return Err(ConfigError::invalid("images.bucket", format!("{:?}", self.bucket), accepted));
         }
@@ -265,11 +268,11 @@ impl ImagesConfig {
     }
 }
 
-fn check_url(key: &str, found: &str) -> Result<(), ConfigError> {
-    let host = found.strip_prefix("https://").or_else(|| found.strip_prefix("http://"));
+fn check_url(key: &str, value: &str) -> Result<(), ConfigError> {
+    let host = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
     match host.is_some_and(|host| !host.is_empty()) {
         true => Ok(()),
-        false => Err(ConfigError::invalid(key, format!("{found:?}"), "a URL, such as https://10.0.0.5:7204")),
+        false => Err(ConfigError::invalid(key, format!("{value:?}"), "a URL, such as https://10.0.0.5:7204")),
     }
 }
 

@@ -1,12 +1,12 @@
-//! Instances that are being deleted at a machine that does not do it any more. None stays so for ever: others take away what there is of it elsewhere.
+//! Completes instance deletions on behalf of a node that is down, so that none stays pending forever.
 //!
-//! If the machine comes back after all, it ends what it still has of them, and finds the orders to delete their volumes.
+//! If the node returns, it stops the remaining guests and finds the deletion records for their volumes.
 
 use photon_records::read;
 use tonic::Status;
 
 use crate::{
-    editor::{Author, EditError, Editor, ForgetInstance},
+    editor::{Author, EditError, Editor, PurgeInstance},
     metadata::{
         keys::{self, Kind},
         records::{InstanceRecord, ReservedRecord},
@@ -14,29 +14,29 @@ use crate::{
     networks::Networks,
 };
 
-/// Takes away the instances of a machine whose deletion was ordered at this time or before, with their ports.
+/// Removes the records and ports of a node's instances whose deletion was requested at or before the cutoff.
 pub(crate) async fn finish(
     (editor, networks): (&Editor, &Networks),
     author: &Author,
-    (machine, ordered_unix_ms): (&str, u64),
+    (node, cutoff_unix_ms): (&str, u64),
 ) -> Result<(), Status> {
-    let found = read::<ReservedRecord>(editor.store(), &keys::reserved(machine)).await;
-    let reserved = found.map_err(EditError::from)?.map(|(_, record)| record).unwrap_or_default();
+    let result = read::<ReservedRecord>(editor.store(), &keys::reserved(node)).await;
+    let reserved = result.map_err(EditError::from)?.map(|(_, record)| record).unwrap_or_default();
     for id in reserved.instances.into_keys() {
-        let Some(project) = editor.home(id).await.map_err(EditError::from)? else { continue };
+        let Some(project) = editor.owning_project(id).await.map_err(EditError::from)? else { continue };
         let record = match editor.get::<InstanceRecord>(Kind::Instance, &project, id).await {
-            // Somebody else was first.
+            // Another process has already removed the instance.
             Err(EditError::Missing { .. }) => continue,
-            found => found?.record,
+            result => result?.record,
         };
-        // One that is on its way to this machine is at another one, which looks after it.
-        if !record.is_going || record.machine != machine || record.changed_unix_ms > ordered_unix_ms {
+        // An instance that is migrating to this node is still its source node's responsibility.
+        if !record.is_going || record.machine != node || record.changed_unix_ms > cutoff_unix_ms {
             continue;
         }
-        // They come first: without the instance, nobody would know any more which ports to give back.
+        // Delete the ports first, because only the instance record lists them.
         networks.delete_ports(&project, &record.nics).await?;
-        editor.edit(&project, author, &ForgetInstance { id }).await?;
-        tracing::info!(instance = %id, machine, "an instance has gone without its machine, which is away");
+        editor.edit(&project, author, &PurgeInstance { id }).await?;
+        tracing::info!(instance = %id, machine = node, "an instance has gone without its machine, which is away");
     }
     Ok(())
 }

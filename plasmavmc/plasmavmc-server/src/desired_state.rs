@@ -1,7 +1,7 @@
 //! The desired state: all instance records at one revision. Pure.
 //!
-//! Instances are found by their machines and snapshots by their instances, so that a change of the cloud costs a machine no more than it
-//! has itself. Of a record that only newer programs can read, the last form that this one can read stays.
+//! Instances are indexed by node and snapshots by instance, so a node's work per change depends only on its
+//! own instances. If a record is written in a newer format, its last readable version is kept.
 
 mod records;
 
@@ -14,40 +14,40 @@ use uuid::Uuid;
 
 use self::records::{Grouped, Records};
 use crate::metadata::{
-    keys::{self, Place},
+    keys::{self, ResourceId},
     records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
 };
 
-/// What is wanted.
+/// An in-memory copy of the records that nodes reconcile against.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct DesiredState {
-    /// Of the last revision that changed anything here.
+    /// The last revision that changed any of these records.
     pub(crate) version: Version,
-    /// By the machines that they are at.
-    pub(crate) instances: Records<Owned>,
-    /// By the machines that have their data.
+    /// Indexed by node.
+    pub(crate) instances: Records<ProjectInstance>,
+    /// Indexed by the node that holds the data.
     pub(crate) volumes: Records<VolumeRecord>,
-    /// By their instances.
+    /// Indexed by instance.
     pub(crate) snapshots: Records<SnapshotRecord>,
     pub(crate) images: Records<ImageRecord>,
-    /// By the machines that have them, or are to.
+    /// Indexed by the nodes that hold or should build a copy.
     #[serde(default)]
     pub(crate) templates: Records<TemplateRecord>,
-    /// The keys of what machines are to delete.
+    /// The keys of pending volume deletion records.
     #[serde(default)]
     pub(crate) deletions: BTreeSet<String>,
-    /// The keys of records that are older in here than they are wanted, or missing.
+    /// The keys of undecodable records, whose entries here are stale or missing.
     unread: BTreeSet<String>,
 }
 
-/// An instance, and whose it is.
+/// An instance record and its project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Owned {
+pub(crate) struct ProjectInstance {
     pub(crate) project: String,
     pub(crate) record: InstanceRecord,
 }
 
-impl Grouped for Owned {
+impl Grouped for ProjectInstance {
     type Group = String;
 
     fn group(&self) -> Option<&String> {
@@ -82,7 +82,7 @@ impl Grouped for ImageRecord {
 impl Grouped for TemplateRecord {
     type Group = String;
 
-    /// Several machines may have one.
+    /// A template can be on several nodes; see `groups`.
     fn group(&self) -> Option<&String> {
         None
     }
@@ -93,38 +93,41 @@ impl Grouped for TemplateRecord {
 }
 
 impl DesiredState {
-    fn try_put(&mut self, place: Place, key: &str, value: &[u8]) -> Result<(), StoreError> {
-        match place {
-            Place::Instance(id) => {
-                let owned = Owned { project: keys::project_of(key).to_owned(), record: decode(key, value)? };
-                self.instances.put(id, Arc::new(owned));
+    fn try_put(&mut self, record_id: ResourceId, key: &str, value: &[u8]) -> Result<(), StoreError> {
+        match record_id {
+            ResourceId::Instance(id) => {
+                let instance = ProjectInstance {
+                    project: keys::project_of(key).to_owned(),
+                    record: decode(key, value)?,
+                };
+                self.instances.put(id, Arc::new(instance));
             }
-            Place::Volume(id) => self.volumes.put(id, read(key, value)?),
-            Place::Snapshot(id) => self.snapshots.put(id, read(key, value)?),
-            Place::Image(id) => self.images.put(id, read(key, value)?),
-            Place::Template(id) => self.templates.put(id, read(key, value)?),
+            ResourceId::Volume(id) => self.volumes.put(id, decode_shared(key, value)?),
+            ResourceId::Snapshot(id) => self.snapshots.put(id, decode_shared(key, value)?),
+            ResourceId::Image(id) => self.images.put(id, decode_shared(key, value)?),
+            ResourceId::Template(id) => self.templates.put(id, decode_shared(key, value)?),
         }
         Ok(())
     }
 
-    /// Takes over the form of a record that was known `before`.
-    fn keep(&mut self, place: Place, before: &Self) {
-        match place {
-            Place::Instance(id) => keep(&mut self.instances, &before.instances, id),
-            Place::Volume(id) => keep(&mut self.volumes, &before.volumes, id),
-            Place::Snapshot(id) => keep(&mut self.snapshots, &before.snapshots, id),
-            Place::Image(id) => keep(&mut self.images, &before.images, id),
-            Place::Template(id) => keep(&mut self.templates, &before.templates, id),
+    /// Copies a record from the previous state.
+    fn carry_over(&mut self, record_id: ResourceId, previous: &Self) {
+        match record_id {
+            ResourceId::Instance(id) => copy_record(&mut self.instances, &previous.instances, id),
+            ResourceId::Volume(id) => copy_record(&mut self.volumes, &previous.volumes, id),
+            ResourceId::Snapshot(id) => copy_record(&mut self.snapshots, &previous.snapshots, id),
+            ResourceId::Image(id) => copy_record(&mut self.images, &previous.images, id),
+            ResourceId::Template(id) => copy_record(&mut self.templates, &previous.templates, id),
         }
     }
 }
 
-fn read<E: Entity>(key: &str, value: &[u8]) -> Result<Arc<E>, StoreError> {
+fn decode_shared<E: Entity>(key: &str, value: &[u8]) -> Result<Arc<E>, StoreError> {
     decode(key, value).map(Arc::new)
 }
 
-fn keep<T: Grouped>(records: &mut Records<T>, before: &Records<T>, id: Uuid) {
-    if let Some(record) = before.get(id) {
+fn copy_record<T: Grouped>(records: &mut Records<T>, previous: &Records<T>, id: Uuid) {
+    if let Some(record) = previous.get(id) {
         records.put(id, Arc::clone(record));
     }
 }
@@ -146,8 +149,8 @@ impl photon_records::DesiredState for DesiredState {
         if key.starts_with(keys::DELETIONS) {
             return self.deletions.insert(key.to_owned());
         }
-        let Some(place) = keys::place(key) else { return false };
-        match self.try_put(place, key, value) {
+        let Some(record_id) = keys::parse_resource_id(key) else { return false };
+        match self.try_put(record_id, key, value) {
             Ok(()) => {
                 self.unread.remove(key);
             }
@@ -164,21 +167,22 @@ impl photon_records::DesiredState for DesiredState {
         if self.deletions.remove(key) {
             return true;
         }
-        let Some(place) = keys::place(key) else { return false };
+        let Some(record_id) = keys::parse_resource_id(key) else { return false };
         self.unread.remove(key);
-        match place {
-            Place::Instance(id) => self.instances.remove(id),
-            Place::Volume(id) => self.volumes.remove(id),
-            Place::Snapshot(id) => self.snapshots.remove(id),
-            Place::Image(id) => self.images.remove(id),
-            Place::Template(id) => self.templates.remove(id),
+        match record_id {
+            ResourceId::Instance(id) => self.instances.remove(id),
+            ResourceId::Volume(id) => self.volumes.remove(id),
+            ResourceId::Snapshot(id) => self.snapshots.remove(id),
+            ResourceId::Image(id) => self.images.remove(id),
+            ResourceId::Template(id) => self.templates.remove(id),
         }
         true
     }
 
-    fn after(mut self, before: &Self) -> Self {
-        let unread: Vec<Place> = self.unread.iter().filter_map(|key| keys::place(key)).collect();
-        unread.into_iter().for_each(|place| self.keep(place, before));
+    fn after(mut self, previous: &Self) -> Self {
+        let unread: Vec<ResourceId> =
+            self.unread.iter().filter_map(|key| keys::parse_resource_id(key)).collect();
+        unread.into_iter().for_each(|record_id| self.carry_over(record_id, previous));
         self
     }
 

@@ -1,8 +1,8 @@
-//! The only place where instances, and all that they are made of, are created, changed and deleted.
+//! The only place where instances and their related resources are created, updated and deleted.
 //!
-//! A [`Change`] reads what it depends on, decides, and is committed under compares of all that it has read; `photon-records` decides it again
-//! if somebody else was first. What a machine has is given out by one record of each machine, which every commit compares that puts something
-//! there: so nothing is oversold, whatever each process knows.
+//! A [`Change`] is an optimistic transaction: it commits only if nothing that it read has changed, and
+//! `photon-records` retries it on conflict. Each node's reservations are kept in one record, which every
+//! placement on that node compares, so stale caches cannot cause overcommitment.
 
 mod attachments;
 mod capacity;
@@ -42,26 +42,27 @@ use self::transaction::Transaction;
 pub(crate) use photon_projects::tenancy::Author;
 
 pub(crate) use self::{
-    attachments::{AttachVolume, DetachVolume, PutVolume, ReleaseVolume},
-    copies::{CountCopy, PlaceCopy},
+    attachments::{AttachVolume, DetachVolume, ReleaseVolume, SetVolumeNode},
+    copies::{PlaceReplica, SetInSyncReplica},
     groups::{CreateGroup, DeleteGroup},
     host_names::LaunchPlan,
     images::{CreateImage, DeleteImage},
     instances::{CreateInstance, Created, UpdateInstance},
     key_pairs::{CreateKeyPair, DeleteKeyPair},
-    machines::{CordonMachine, RemoveMachine},
-    moves::{ArriveInstance, MoveInstance},
+    machines::{CordonNode, RemoveNode},
+    moves::{CompleteMove, MoveInstance},
     orphans::{AdoptVolume, DiscardVolume},
-    power::{PowerOrder, SetPower},
+    power::{PowerAction, SetPower},
     projects::{CloseProject, LimitProject},
-    recovery::{EndLease, RecoverInstance, Recovery, SettleLease},
-    removal::{DeleteInstance, ForgetInstance},
-    rollback::{Failed, RollBack},
-    schedules::{NoteBackup, ScheduleBackups},
+    recovery::{EndLease, RecoverInstance, Recovery, SyncLeaseMode},
+    removal::{DeleteInstance, PurgeInstance},
+    rollback::{FailedChange, RollBack},
+    schedules::{RecordBackupAttempt, ScheduleBackups},
     snapshots::{
-        CreateSnapshot, CreateTemporarySnapshot, DeleteSnapshot, EndSnapshot, ForgetSnapshot, RestoreSnapshot,
+        CreateSnapshot, CreateTemporarySnapshot, DeleteSnapshot, FinishSnapshot, PurgeSnapshot,
+        RestoreSnapshot,
     },
-    templates::{CreateTemplate, DeleteTemplate, NoteTemplate},
+    templates::{CreateTemplate, DeleteTemplate, RecordTemplateCopy},
     volume_moves::{BeginVolumeMove, EndVolumeMove},
     volumes::{CreateVolume, DeleteVolume, UpdateVolume},
 };
@@ -72,66 +73,66 @@ use crate::{
         keys::{self, Kind},
     },
     quota::QuotaError,
-    spec::{Invalid, quoted},
+    spec::{InvalidField, quoted},
 };
 
-/// Why something was not changed, or not found.
+/// An error from reading or changing a resource.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     #[error("volume {volume} is not an orphan on node {machine}; see: photon vm orphan list")]
-    NoOrphan { volume: Uuid, machine: String },
+    NotAnOrphan { volume: Uuid, machine: String },
     #[error(transparent)]
-    Invalid(#[from] Invalid),
-    #[error("there is no {} {} in the project", kind.word(), quoted(named))]
+    Invalid(#[from] InvalidField),
+    #[error("there is no {} {} in the project", kind.display_name(), quoted(named))]
     Missing { kind: Kind, named: String },
     #[error("there is no node {}", quoted(machine))]
-    NoMachine { machine: String },
-    #[error("the project already has {} {name:?}", one(*kind))]
+    NodeNotFound { machine: String },
+    #[error("the project already has {} {name:?}", with_article(*kind))]
     Exists { kind: Kind, name: String },
     #[error("{name:?} matches several resources; use an id")]
     Ambiguous { name: String },
     #[error("client_token: {token:?} came with another request before; each request needs one of its own")]
-    OtherRequest { token: String },
-    #[error("the {} is in use by {by} {user}{}", kind.word(), instead(*kind, by))]
+    ClientTokenReused { token: String },
+    #[error("the {} is in use by {by} {user}{}", kind.display_name(), in_use_hint(*kind, by))]
     InUse { kind: Kind, by: &'static str, user: String },
     #[error("node {machine} has {count} instance{}, which must be deleted first", if *count == 1 { "" } else { "s" })]
-    MachineInUse { machine: String, count: usize },
-    #[error("the {} is being deleted", .0.word())]
-    Going(Kind),
+    NodeInUse { machine: String, count: usize },
+    #[error("the {} is being deleted", .0.display_name())]
+    Deleting(Kind),
     #[error("the instance has not been deleted, so its records must stay")]
-    Wanted,
+    NotDeleted,
     #[error("the instance is off; start it first")]
-    Off,
+    InstanceOff,
     #[error("a running instance cannot shrink; stop it first, and start it again afterwards")]
-    Runs,
+    ShrinkWhileRunning,
     #[error("the instance boots from volume {volume}, which goes with it")]
-    BootsFrom { volume: Uuid },
+    BootVolume { volume: Uuid },
     #[error("the instance does not have volume {volume}")]
     NotAttached { volume: Uuid },
     #[error("the data of volume {volume} is at node {machine}, and the instance would be at {other}")]
-    Apart { volume: Uuid, machine: String, other: String },
-    #[error("snapshot {snapshot} is not available{}", because(error))]
+    VolumeOnOtherNode { volume: Uuid, machine: String, other: String },
+    #[error("snapshot {snapshot} is not available{}", cause_suffix(error))]
     NotReady { snapshot: Uuid, error: String },
     #[error("the snapshot does not include volume {volume}, which the instance has; detach that first")]
     NotInSnapshot { volume: Uuid },
     #[error("expected_version: the current version is {found}, not {expected}")]
-    Changed { expected: Version, found: Version },
+    VersionMismatch { expected: Version, found: Version },
     #[error(transparent)]
-    Withheld(#[from] QuotaError),
-    /// No machine takes it.
+    Quota(#[from] QuotaError),
+    /// No node can host the instance.
     #[error(transparent)]
-    NoRoom(#[from] Refusals),
+    Unschedulable(#[from] Refusals),
     #[error("node {machine} cannot run the instance: {why}")]
     Unsupported { machine: String, why: String },
-    /// The state of something forbids it.
+    /// A resource's state does not allow the change.
     #[error("{0}")]
     Precondition(&'static str),
     #[error("there is no other node")]
-    Alone,
+    NoOtherNode,
     #[error("the instance is moving to another node; wait until the move has finished")]
     Moving,
     #[error("the request is too large; send a few hundred resources, and add the rest afterwards")]
-    TooMuch,
+    TooLarge,
     #[error("too many concurrent changes to the same resource; try again")]
     Contended,
     #[error("timed out waiting for the project's earlier changes; nothing was changed; try again")]
@@ -146,13 +147,13 @@ impl EditError {
     }
 }
 
-fn one(kind: Kind) -> String {
+fn with_article(kind: Kind) -> String {
     let article = if matches!(kind, Kind::Instance | Kind::Image) { "an" } else { "a" };
-    format!("{article} {}", kind.word())
+    format!("{article} {}", kind.display_name())
 }
 
-/// What to do about a use.
-fn instead(kind: Kind, by: &str) -> &'static str {
+/// Returns advice on how to release a resource that is in use.
+fn in_use_hint(kind: Kind, by: &str) -> &'static str {
     match (kind, by) {
         (Kind::Volume, "instance") => "; detach it first",
         (Kind::Group, "instance") => "; delete that first",
@@ -161,14 +162,14 @@ fn instead(kind: Kind, by: &str) -> &'static str {
     }
 }
 
-fn because(error: &str) -> String {
+fn cause_suffix(error: &str) -> String {
     if error.is_empty() { String::new() } else { format!(": {error}") }
 }
 
 impl From<CommitError> for EditError {
     fn from(error: CommitError) -> Self {
         match error {
-            CommitError::TooMuch => Self::TooMuch,
+            CommitError::TooMuch => Self::TooLarge,
             CommitError::Contended => Self::Contended,
             CommitError::Busy => Self::Busy,
             CommitError::Store(error) => Self::Store(error),
@@ -180,31 +181,32 @@ impl From<PageError> for EditError {
     fn from(error: PageError) -> Self {
         match error {
             PageError::Token(token) => {
-                Invalid::new("page_token", quoted(&token), "a token returned by the same list call").into()
+                InvalidField::new("page_token", quoted(&token), "a token returned by the same list call")
+                    .into()
             }
             PageError::Store(error) => error.into(),
         }
     }
 }
 
-/// A change that is decided by what there is.
+/// A change that is computed from the current records, and recomputed on conflict.
 pub(crate) trait Change: Sync {
-    /// What it has made.
-    type Made: Send;
+    /// The change's result.
+    type Output: Send;
 
-    /// Puts the change together.
+    /// Reads the records that the change depends on and stages its writes.
     fn decide(
         &self,
         transaction: &mut Transaction<'_, '_>,
-    ) -> impl Future<Output = Result<Self::Made, EditError>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, EditError>> + Send;
 }
 
-/// Reads and changes what projects have. Clones share the queues.
+/// Reads and changes projects' resources. Clones share the transaction queues.
 #[derive(Debug, Clone)]
 pub(crate) struct Editor {
     runner: TransactionRunner,
     hosts: Hosts,
-    promised: host_names::Promised,
+    reserved_names: host_names::ReservedNames,
     metadata: MetadataBudget,
 }
 
@@ -213,7 +215,7 @@ impl Editor {
         Self {
             runner: TransactionRunner::new(store),
             hosts,
-            promised: host_names::Promised::default(),
+            reserved_names: host_names::ReservedNames::default(),
             metadata: MetadataBudget::new(keys::PREFIX, keys::COLLECTIONS),
         }
     }
@@ -223,23 +225,23 @@ impl Editor {
         Self { metadata: self.metadata.with_gate(gate), ..self }
     }
 
-    /// All machines.
+    /// Returns the cache of all nodes.
     pub(crate) fn hosts(&self) -> &Hosts {
         &self.hosts
     }
 
-    /// Carries out a change in a project; returns what it has made, and the version of the change.
+    /// Commits a change in a project. Returns its result and commit version.
     pub(crate) async fn edit<C: Change>(
         &self,
         project: &str,
         author: &Author,
         change: &C,
-    ) -> Result<(C::Made, Version), EditError> {
+    ) -> Result<(C::Output, Version), EditError> {
         self.runner.edit(project, &Edit { editor: self, project, author, change }).await
     }
 }
 
-/// A change, and where and by whom it is made.
+/// A change with its project and author.
 struct Edit<'a, C> {
     editor: &'a Editor,
     project: &'a str,
@@ -248,18 +250,18 @@ struct Edit<'a, C> {
 }
 
 impl<C: Change> photon_records::Change for Edit<'_, C> {
-    type Made = C::Made;
+    type Output = C::Output;
     type Error = EditError;
 
-    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Made, EditError> {
+    async fn decide(&self, records: &mut photon_records::Transaction<'_>) -> Result<C::Output, EditError> {
         let mut transaction = Transaction::new(self.editor, (self.project, self.author), records).await?;
-        let made = self.change.decide(&mut transaction).await?;
+        let output = self.change.decide(&mut transaction).await?;
         let budget = &self.editor.metadata;
         budget
-            .admit(transaction.records, self.project, &mut transaction.held, self.author.is_operator)
+            .admit(transaction.records, self.project, &mut transaction.usage, self.author.is_operator)
             .await?;
         transaction.finish().await?;
-        Ok(made)
+        Ok(output)
     }
 }
 

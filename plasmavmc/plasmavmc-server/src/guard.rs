@@ -1,10 +1,11 @@
-//! The `plasmavmc-guard` binary: the parent of one guest's process.
+//! The `plasmavmc-guard` binary: the supervisor of one guest process.
 //!
-//! PlasmaVMC starts it with all files that the guest needs, and may end then: the guest goes on. When the guest ends, its guard writes down why, for
-//! whoever asks. When the guard ends before, the kernel ends the guest, so that none runs of which nobody knows. A guest that may be started
-//! elsewhere when its machine is lost is ended by its guard as soon as that may happen, also when PlasmaVMC is stopped.
+//! PlasmaVMC starts the guard with the guest's open files, and can then exit without affecting the guest.
+//! When the guest exits, the guard records why. If the guard dies first, the kernel kills the guest, so no
+//! guest runs unsupervised. The guard also kills a leased guest when the node's lease expires, even while
+//! PlasmaVMC is stopped.
 //!
-//! It waits for as long as the guest runs, once for each guest, so it is small: it knows no networks, no records, and nobody to report to.
+//! One guard runs per guest, so it is kept small: it uses neither the network nor the metadata store.
 
 #[path = "guard/lease.rs"]
 mod lease;

@@ -9,7 +9,8 @@ use uuid::Uuid;
 pub(crate) const BASE_CPU: &str = "Westmere-v1";
 /// The model that passes the node's own CPU through.
 pub(crate) const HOST_CPU: &str = "host";
-/// What is added to [`BASE_CPU`] where all nodes have it: x86-64-v3 and v4, cryptography, and mitigations of speculative execution.
+/// Features added to [`BASE_CPU`] if all nodes have them: x86-64-v3 and v4, cryptography, and speculative
+/// execution mitigations.
 pub(crate) const OPTIONAL_CPU_FEATURES: &str = "xsave xsaveopt avx avx2 bmi1 bmi2 f16c fma abm movbe avx512f avx512bw avx512cd avx512dq \
     avx512vl adx rdrand rdseed sha-ni rdtscp fsgsbase pdpe1gb smep smap 3dnowprefetch tsc-deadline pcid invpcid spec-ctrl stibp ssbd \
     md-clear ibpb amd-stibp amd-ssbd virt-ssbd";
@@ -18,12 +19,13 @@ pub(crate) const SATA_DISKS_MAX: usize = 5;
 /// The size of OVMF's variable store in its 4 MiB build.
 pub(crate) const UEFI_VARIABLES_BYTES: u64 = 540_672;
 
-/// What an instance has besides a screen, a tablet, a CD drive and pvpanic.
+/// An instance's configurable hardware. A screen, a tablet, a CD drive and pvpanic are always included.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Hardware {
     pub(crate) firmware: Firmware,
-    /// The one of its disks that holds the UEFI variables. So these are in snapshots, mirrors and backups.
+    /// The volume that holds the UEFI variables. As one of the instance's disks, it is included in snapshots,
+    /// mirrors and backups.
     pub(crate) firmware_volume: Option<Uuid>,
     pub(crate) has_tpm: bool,
     pub(crate) has_sata_disks: bool,
@@ -43,20 +45,20 @@ pub(crate) enum Firmware {
     SecureBoot,
 }
 
-/// What a node can give to guests.
+/// The virtual hardware that a node supports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Capabilities {
     pub(crate) qemu_version: (u32, u32),
     pub(crate) cpu_models: BTreeSet<String>,
-    /// Those of [`OPTIONAL_CPU_FEATURES`] that it has.
+    /// The supported subset of [`OPTIONAL_CPU_FEATURES`].
     pub(crate) cpu_features: BTreeSet<String>,
     pub(crate) has_uefi: bool,
     pub(crate) has_tpm: bool,
 }
 
 impl Firmware {
-    /// OVMF's files with the code and with the first variables.
+    /// Returns the names of OVMF's code file and initial variable store.
     pub(crate) fn files(self) -> Option<(&'static str, &'static str)> {
         match self {
             Self::Bios => None,
@@ -67,12 +69,12 @@ impl Firmware {
 }
 
 impl Hardware {
-    /// Whether nodes that report no capabilities can run it too.
+    /// Whether older nodes, which report no capabilities, can provide this hardware.
     pub(crate) fn is_plain(&self) -> bool {
         *self == Self { cpu_features: self.cpu_features.clone(), ..Self::default() }
     }
 
-    /// Says why a node cannot start such a guest.
+    /// Checks that a node can provide this hardware.
     pub(crate) fn check_node(&self, node: Option<&Capabilities>) -> Result<(), String> {
         let install =
             |package| Err(format!("it needs the package {package}, and then a restart of plasmavmc"));
@@ -88,7 +90,7 @@ impl Hardware {
         }
     }
 
-    /// Says why such a guest cannot continue on another node without a restart.
+    /// Checks that a guest with this hardware can be live-migrated between two nodes.
     pub(crate) fn check_migration(&self, from: &Capabilities, to: &Capabilities) -> Result<(), String> {
         match self.cpu_features.difference(&to.cpu_features).next() {
             Some(feature) => Err(format!("its CPU lacks {feature}")),
@@ -103,7 +105,10 @@ impl Hardware {
 
 /// The optional features that all of these nodes have.
 pub(crate) fn shared_features<'a>(nodes: impl Iterator<Item = &'a Capabilities>) -> BTreeSet<String> {
-    nodes.map(|node| node.cpu_features.clone()).reduce(|all, one| &all & &one).unwrap_or_default()
+    nodes
+        .map(|node| node.cpu_features.clone())
+        .reduce(|shared, features| &shared & &features)
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -118,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn default_cpu_migrates_between_the_nodes_that_it_was_chosen_for() {
+    fn default_cpu_migrates_between_existing_nodes() {
         let nodes = [node("avx avx2 pcid"), node("avx avx2 ibpb")];
         let hardware = Hardware { cpu_features: shared_features(nodes.iter()), ..Hardware::default() };
         assert_eq!(hardware.cpu_features, node("avx avx2").cpu_features);
@@ -129,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_firmware_is_named_with_its_package() {
+    fn missing_firmware_error_names_package() {
         let uefi = Hardware { firmware: Firmware::Uefi, ..Hardware::default() };
         assert!(uefi.check_node(Some(&node("avx"))).unwrap_err().contains("ovmf"));
         assert!(uefi.check_node(None).is_err() && Hardware::default().check_node(None).is_ok());

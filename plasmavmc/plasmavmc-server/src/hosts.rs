@@ -1,7 +1,7 @@
-//! The machines that instances can be put at: a copy in memory that follows the store.
+//! An in-memory cache of the compute nodes, kept current by watching the store.
 //!
-//! It is a hint that keeps the choice of a machine quick, however many there are: the commit that puts an instance somewhere compares what is
-//! reserved there. So it does not matter how old this is. Whoever finds out that it is, says so.
+//! The cache is only a hint that keeps scheduling fast. Staleness is safe, because the commit that places an
+//! instance compares the node's reservations. Callers that find it stale update it.
 
 mod inventory;
 
@@ -19,91 +19,93 @@ use plasmavmc_placement::{PlacementRequest, Refusals, Resources};
 use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 use self::inventory::Inventory;
-pub(crate) use self::inventory::{Found, total};
+pub(crate) use self::inventory::{NodeChoice, total_reserved};
 use crate::metadata::{
     ServiceStore, keys,
     records::{HostRecord, ReservedRecord},
 };
 
-/// Where everything about machines is that counts for instances.
+/// The key prefixes of the node records that affect scheduling.
 const PREFIXES: [&str; 3] = [keys::HOSTS, keys::CORDONS, keys::RESERVED];
-/// How long a caller waits for the first look at the machines.
-const KNOWN_WITHIN: Duration = Duration::from_secs(3);
+/// How long a caller waits for the initial listing.
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A machine that instances can be put at.
+/// A compute node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Host {
     pub(crate) record: HostRecord,
-    /// What instances have there, and volumes.
+    /// The total reserved by instances and volumes.
     pub(crate) reserved: Resources,
     pub(crate) instances: usize,
-    /// No new instance is put there.
+    /// True if the node is closed to new instances.
     pub(crate) is_cordoned: bool,
-    /// ChainFire has found it dead.
+    /// True if ChainFire has declared the node dead.
     pub(crate) is_dead: bool,
 }
 
-/// All machines. Clones share the copy, which follows the store for as long as anybody has it.
+/// The node cache, shared between clones. The watches stop when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Hosts(Arc<Followed>);
+pub(crate) struct Hosts(Arc<HostsInner>);
 
-struct Followed {
+struct HostsInner {
     store: ServiceStore,
-    known: Arc<Mutex<Inventory>>,
-    /// How many of [`PREFIXES`] were listed.
-    listed: watch::Receiver<usize>,
-    /// Ends when it is dropped.
+    inventory: Arc<Mutex<Inventory>>,
+    /// The number of [`PREFIXES`] whose initial listing is complete.
+    synced_count: watch::Receiver<usize>,
+    /// The watch tasks, which are aborted on drop.
     _tasks: JoinSet<()>,
 }
 
 impl Hosts {
-    /// Starts to follow the store. Needs a tokio runtime. `is_dead` says whether ChainFire has found a machine dead, by its name there.
+    /// Starts watching the store. Requires a tokio runtime. `is_dead` takes a node's ChainFire name and
+    /// returns whether it has been declared dead.
     pub(crate) fn follow(store: &ServiceStore, is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>) -> Self {
-        let known = Arc::new(Mutex::new(Inventory::new(is_dead)));
-        let (count, listed) = watch::channel(0);
+        let inventory = Arc::new(Mutex::new(Inventory::new(is_dead)));
+        let (count, synced_count) = watch::channel(0);
         let mut tasks = JoinSet::new();
         for prefix in PREFIXES {
             let follow = Follow::new(Arc::new(store.clone()), prefix);
-            tasks.spawn(keep(follow, Arc::clone(&known), count.clone()));
+            tasks.spawn(watch_prefix(follow, Arc::clone(&inventory), count.clone()));
         }
-        Self(Arc::new(Followed { store: store.clone(), known, listed, _tasks: tasks }))
+        Self(Arc::new(HostsInner { store: store.clone(), inventory, synced_count, _tasks: tasks }))
     }
 
-    /// All machines by their names. Right after the start, it waits until they are known.
+    /// Returns all nodes by name, after waiting for the initial listing.
     pub(crate) async fn all(&self) -> Result<Arc<BTreeMap<String, Host>>, StoreError> {
-        Ok(self.known().await?.all())
+        Ok(self.synced_inventory().await?.all())
     }
 
-    /// One of them, if this process knows it already.
-    pub(crate) fn get(&self, machine: &str) -> Option<Host> {
-        lock(&self.0.known).all().get(machine).cloned()
+    /// Returns a cached node without waiting.
+    pub(crate) fn get(&self, node: &str) -> Option<Host> {
+        lock(&self.0.inventory).all().get(node).cloned()
     }
 
-    /// Where an instance would be put, as far as this process knows.
-    pub(crate) async fn find(
+    /// Chooses a node based on the cached state.
+    pub(crate) async fn choose_node(
         &self,
-        wish: &PlacementRequest<'_>,
+        request: &PlacementRequest<'_>,
         salt: u64,
-    ) -> Result<Result<Found, Refusals>, StoreError> {
-        Ok(self.known().await?.find(wish, salt))
+    ) -> Result<Result<NodeChoice, Refusals>, StoreError> {
+        Ok(self.synced_inventory().await?.choose_node(request, salt))
     }
 
-    /// Takes over what is reserved at a machine, from somebody who has just read it.
-    pub(crate) fn learn(&self, machine: &str, version: Version, record: ReservedRecord) {
-        lock(&self.0.known).learn(machine, version, record);
+    /// Updates the cache with a reservation record that the caller has just read.
+    pub(crate) fn update_reserved(&self, node: &str, version: Version, record: ReservedRecord) {
+        lock(&self.0.inventory).update_reserved(node, version, record);
     }
 
-    /// Asks the store for everything.
+    /// Reloads all node records from the store.
     pub(crate) async fn refresh(&self) -> Result<(), StoreError> {
         for prefix in PREFIXES {
-            let (mut listed, mut token) = (Vec::new(), None);
+            let mut listing = Vec::new();
+            let mut token = None;
             loop {
                 let Page { records, revision, next, .. } =
                     self.0.store.scan(prefix, 0, token.as_ref()).await?;
-                listed.extend(records);
+                listing.extend(records);
                 token = next;
                 if token.is_none() {
-                    lock(&self.0.known).list(prefix, revision, &listed);
+                    lock(&self.0.inventory).apply_listing(prefix, revision, &listing);
                     break;
                 }
             }
@@ -111,12 +113,13 @@ impl Hosts {
         Ok(())
     }
 
-    /// What is known, once there was a first look.
-    async fn known(&self) -> Result<MutexGuard<'_, Inventory>, StoreError> {
-        let mut listed = self.0.listed.clone();
-        let all = timeout(KNOWN_WITHIN, listed.wait_for(|count| *count >= PREFIXES.len())).await;
-        match all {
-            Ok(Ok(_all)) => Ok(lock(&self.0.known)),
+    /// Locks the inventory once the initial listing is complete.
+    async fn synced_inventory(&self) -> Result<MutexGuard<'_, Inventory>, StoreError> {
+        let mut synced_count = self.0.synced_count.clone();
+        let synced =
+            timeout(INITIAL_SYNC_TIMEOUT, synced_count.wait_for(|count| *count >= PREFIXES.len())).await;
+        match synced {
+            Ok(Ok(_count)) => Ok(lock(&self.0.inventory)),
             _ => Err(StoreError::unavailable("the nodes are not known yet")),
         }
     }
@@ -128,31 +131,32 @@ impl fmt::Debug for Hosts {
     }
 }
 
-fn lock(known: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
-    // Half of a change is as good as any other hint.
-    known.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
+    // A half-applied update is harmless, because the cache is only a hint.
+    inventory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn keep(mut follow: Follow, known: Arc<Mutex<Inventory>>, count: watch::Sender<usize>) {
-    let (mut listing, mut is_listed): (Vec<Record>, bool) = (Vec::new(), false);
+async fn watch_prefix(mut follow: Follow, inventory: Arc<Mutex<Inventory>>, count: watch::Sender<usize>) {
+    let mut listing: Vec<Record> = Vec::new();
+    let mut is_synced: bool = false;
     loop {
         match follow.next().await {
             Update::Page(Page { records, revision, next, .. }) => {
                 listing.extend(records);
                 if next.is_none() {
-                    lock(&known).list(follow.prefix(), revision, &mem::take(&mut listing));
-                    if !mem::replace(&mut is_listed, true) {
+                    lock(&inventory).apply_listing(follow.prefix(), revision, &mem::take(&mut listing));
+                    if !mem::replace(&mut is_synced, true) {
                         count.send_modify(|count| *count += 1);
                     }
                 }
             }
             Update::Revision(Revision { version, events }) => {
-                let mut known = lock(&known);
+                let mut inventory = lock(&inventory);
                 for Event { key, value, .. } in events {
-                    known.take(&key, version, value.as_deref());
+                    inventory.apply(&key, version, value.as_deref());
                 }
             }
-            Update::Lost(_why) => listing.clear(),
+            Update::Lost(_reason) => listing.clear(),
         }
     }
 }

@@ -1,13 +1,14 @@
-//! Guests: virtual machines that run here, each as a process of QEMU's.
+//! Runs this node's guests, each as a QEMU process.
 //!
-//! A guest does not need this process. It has a guard, a small program that waits for it (`plasmavmc-guard`), and a folder, by which a new process
-//! finds it again: `guests/<id>` has what it was started with, the sockets at which it listens, and what it has written to its console.
+//! Guests outlive this process. Each has a guard, a small supervisor (`plasmavmc-guard`), and a directory
+//! through which a new process adopts it: `guests/<id>` holds its launch configuration, sockets and console
+//! log.
 //!
 //! # Invariants
-//! - No guest runs twice here: its guard has a lock that only one of them can have.
-//! - The process of a guest is a user of its own, which owns no file and gets to none: whatever it needs, it gets open. It cannot become another user
-//!   or start a program.
-//! - What a guest's process says is data, never more memory or time than it was given.
+//! - A guest never runs twice on a node, because its guard holds an exclusive lock.
+//! - Each guest process runs as a separate user that owns no files and receives all it needs as open
+//!   descriptors. It cannot change user or start programs.
+//! - Output from a guest process is untrusted, and is read with size and time limits.
 
 mod accelerator;
 mod adopt;
@@ -72,18 +73,18 @@ use uuid::Uuid;
 
 use self::{
     accelerator::Accelerator,
-    files::Open,
-    folder::{DEPARTING, FROZEN, Folder},
+    files::OpenFiles,
+    folder::{DEPARTING, FROZEN, GuestDir},
     launch::Guard,
-    limits::{Limits, Share},
+    limits::{Limits, ProcessLimits},
     machine_types::MachineTypes,
     memory::Memory,
     protocol::{GuardConfig, INCOMING},
-    record::{Record, Seats},
+    record::{PciSlots, Record},
     users::Users,
 };
 pub(crate) use self::{
-    agent::{Outcome, Program},
+    agent::{Program, ProgramOutput},
     console::Console,
     error::HypervisorError,
     guest::{Activity, Guest},
@@ -99,212 +100,218 @@ use crate::{
     hardware::Capabilities,
 };
 
-/// A guard whose guest has ended says so in much less time.
-const SAYS_WHY_WITHIN: Duration = Duration::from_secs(2);
+/// How long a guard is given to record why its guest exited.
+const GUARD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The whole `main` of `plasmavmc-guard`, for a program that has several in it.
+/// The `main` function of `plasmavmc-guard`, for use in a multi-call binary.
 #[must_use]
 pub fn guard() -> ExitCode {
-    supervise::stand()
+    supervise::guard_main()
 }
 
-/// The machine's guests. Clones are of the same.
+/// Manages the node's guests. Clones share state.
 #[derive(Debug, Clone)]
-pub(crate) struct Hypervisor(Arc<Parts>);
+pub(crate) struct Hypervisor(Arc<HypervisorInner>);
 
 #[derive(Debug)]
-struct Parts {
+struct HypervisorInner {
     qemu: PathBuf,
-    boards: MachineTypes,
+    machine_types: MachineTypes,
     capabilities: Capabilities,
     ovmf_dir: PathBuf,
     accelerator: Accelerator,
     guard: Guard,
     limits: Limits,
     users: Users,
-    /// Where guests have their folders.
-    folder: PathBuf,
-    /// Until when guests may run that are leased.
-    lease: PathBuf,
-    /// Where copies of disks have their folders, while other machines write to them.
-    exports: PathBuf,
+    /// The parent of the guests' directories.
+    guests_dir: PathBuf,
+    /// The lease file read by the guards of leased guests.
+    lease_path: PathBuf,
+    /// The parent of the directories of active replica exports.
+    exports_dir: PathBuf,
 }
 
 impl Hypervisor {
-    /// Finds out what this machine can do, in at most half a second.
-    ///
-    /// # Errors
-    /// No guest could run here, and the message says what to do.
-    pub(crate) async fn find(node: &NodeConfig, data_dir: &Path) -> Result<Self, StartError> {
+    /// Probes the node's capabilities, normally within half a second. If no guest could run here, the error
+    /// explains what to fix.
+    pub(crate) async fn probe(node: &NodeConfig, data_dir: &Path) -> Result<Self, StartError> {
         if !geteuid().is_root() {
-            let why = "virtual machines need root, as each one runs as a user of its own; without [node], only the API is served";
-            return Err(StartError::new(why));
+            let reason = "virtual machines need root, as each one runs as a user of its own; without [node], only the API is served";
+            return Err(StartError::new(reason));
         }
-        let (boards, accelerator) =
-            tokio::join!(MachineTypes::find(&node.qemu), accelerate(node.accelerator));
-        let (boards, accelerator) = (boards?, accelerator?);
+        let (machine_types, accelerator) =
+            tokio::join!(MachineTypes::probe(&node.qemu), select_accelerator(node.accelerator));
+        let machine_types = machine_types?;
+        let accelerator = accelerator?;
         tracing::info!(
             accelerator = accelerator.name,
             reason = accelerator.reason,
             "virtual machines can run here"
         );
-        let folder = data_dir.join("guests");
+        let guests_dir = data_dir.join("guests");
         fs::create_dir_all(data_dir)?;
-        folder::private(&folder)?;
-        Ok(Self(Arc::new(Parts {
+        folder::create_private_dir(&guests_dir)?;
+        Ok(Self(Arc::new(HypervisorInner {
             qemu: node.qemu.clone(),
             capabilities: capabilities::probe(node, &accelerator).await?,
             ovmf_dir: node.ovmf_dir.clone(),
-            boards,
+            machine_types,
             accelerator,
             guard: Guard::find()?,
-            limits: Limits::find(),
-            users: Users::find(data_dir.join("users.json"), node.first_user)?,
-            folder,
-            lease: leased::place(data_dir),
-            exports: data_dir.join("exports"),
+            limits: Limits::detect(),
+            users: Users::load(data_dir.join("users.json"), node.first_user)?,
+            guests_dir,
+            lease_path: leased::lease_path(data_dir),
+            exports_dir: data_dir.join("exports"),
         })))
     }
 
-    /// How processors are virtualized, `kvm` or `tcg`, and why so.
+    /// Returns the accelerator (`kvm` or `tcg`) and why it was chosen.
     pub(crate) fn accelerator(&self) -> (&'static str, &str) {
         (self.0.accelerator.name, &self.0.accelerator.reason)
     }
 
-    /// Starts a guest. On return, its processors run, unless the order says otherwise.
-    pub(crate) async fn start(&self, order: &GuestSpec) -> Result<Guest, HypervisorError> {
-        self.begin(order, None).await
+    /// Starts a guest. On return it is running, unless the spec starts it paused.
+    pub(crate) async fn start(&self, spec: &GuestSpec) -> Result<Guest, HypervisorError> {
+        self.start_with_memory(spec, None).await
     }
 
-    /// The same for a guest that shares its memory. Nobody may have it yet.
-    async fn begin(&self, order: &GuestSpec, memory: Option<Memory>) -> Result<Guest, HypervisorError> {
-        let order = &GuestSpec { has_vhost: self.offers_vhost(order), ..order.clone() };
-        let folder = Arc::new(Folder::make(self.place(order.id))?);
-        if folder.is_inhabited()? {
-            return Err(HypervisorError::Runs);
+    /// Starts a guest, optionally with shared memory. Such a guest is marked as not yet usable.
+    async fn start_with_memory(
+        &self,
+        spec: &GuestSpec,
+        memory: Option<Memory>,
+    ) -> Result<Guest, HypervisorError> {
+        let spec = &GuestSpec { has_vhost: self.can_use_vhost(spec), ..spec.clone() };
+        let dir = Arc::new(GuestDir::create(self.guest_path(spec.id))?);
+        if dir.has_process()? {
+            return Err(HypervisorError::AlreadyRunning);
         }
-        folder.forget_ending()?;
-        folder.forget_release()?;
-        folder.set_apart(memory.is_some())?;
-        let before = folder.record()?;
-        let board = self.0.boards.choose(before.as_ref().map(|before| before.board.as_str()));
-        let seats = Seats::arrange(&before.map(|before| before.seats).unwrap_or_default(), order);
-        folder.set_mark(INCOMING, false)?;
+        dir.clear_last_exit()?;
+        dir.clear_release()?;
+        dir.set_quarantined(memory.is_some())?;
+        let previous = dir.record()?;
+        let machine_type =
+            self.0.machine_types.choose(previous.as_ref().map(|previous| previous.board.as_str()));
+        let slots = PciSlots::arrange(&previous.map(|previous| previous.seats).unwrap_or_default(), spec);
+        dir.set_mark(INCOMING, false)?;
         let record = Record {
-            order: GuestSpec { seed: None, ..order.clone() },
-            board,
-            seats,
+            order: GuestSpec { seed: None, ..spec.clone() },
+            board: machine_type,
+            seats: slots,
             is_migrated_clone: false,
         };
-        self.spawn(folder, order.clone(), record, memory).await
+        self.spawn(dir, spec.clone(), record, memory).await
     }
 
-    /// Starts QEMU in a folder where none runs.
+    /// Starts QEMU in a directory that has no running guest.
     async fn spawn(
         &self,
-        folder: Arc<Folder>,
-        order: GuestSpec,
+        dir: Arc<GuestDir>,
+        spec: GuestSpec,
         record: Record,
         memory: Option<Memory>,
     ) -> Result<Guest, HypervisorError> {
-        [DEPARTING, FROZEN].into_iter().try_for_each(|mark| folder.set_mark(mark, false))?;
-        tpm::stop(&folder).await?;
-        folder.write_record(&record)?;
-        let (parts, place, shape) = (Arc::clone(&self.0), Arc::clone(&folder), record.clone());
-        let launched = spawn_blocking(move || parts.launch(&place, &order, &shape, memory)).await;
+        [DEPARTING, FROZEN].into_iter().try_for_each(|marker| dir.set_mark(marker, false))?;
+        tpm::stop(&dir).await?;
+        dir.write_record(&record)?;
+        let inner = Arc::clone(&self.0);
+        let task_dir = Arc::clone(&dir);
+        let task_record = record.clone();
+        let launched = spawn_blocking(move || inner.launch(&task_dir, &spec, &task_record, memory)).await;
         launched.map_err(io::Error::from)??;
-        let met = Guest::meet(Arc::clone(&folder), record, &self.0.limits).await;
-        if met.is_err() {
-            folder.vacate(SAYS_WHY_WITHIN).await?;
-            tpm::stop(&folder).await?;
+        let connected = Guest::connect(Arc::clone(&dir), record, &self.0.limits).await;
+        if connected.is_err() {
+            dir.wait_then_kill(GUARD_EXIT_TIMEOUT).await?;
+            tpm::stop(&dir).await?;
         }
-        match met {
-            Err(HypervisorError::Ended) => match folder.ending()? {
-                Some(GuestExit::Failed(why)) => Err(HypervisorError::Start(why)),
-                _ => Err(HypervisorError::Ended),
+        match connected {
+            Err(HypervisorError::Exited) => match dir.last_exit()? {
+                Some(GuestExit::Failed(reason)) => Err(HypervisorError::Start(reason)),
+                _ => Err(HypervisorError::Exited),
             },
-            met => met,
+            connected => connected,
         }
     }
 
-    /// Everything of which there is something here, whether it runs or not.
-    pub(crate) async fn present(&self) -> io::Result<BTreeSet<Uuid>> {
-        let parts = Arc::clone(&self.0);
-        let present = move || -> io::Result<BTreeSet<Uuid>> {
-            let mut present = parts.users.all();
-            for entry in fs::read_dir(&parts.folder)? {
-                present.extend(entry?.file_name().to_str().and_then(|name| name.parse::<Uuid>().ok()));
+    /// Returns the IDs of all guests that have a directory or UID on this node, running or not.
+    pub(crate) async fn guest_ids(&self) -> io::Result<BTreeSet<Uuid>> {
+        let inner = Arc::clone(&self.0);
+        let list_ids = move || -> io::Result<BTreeSet<Uuid>> {
+            let mut ids = inner.users.guest_ids();
+            for entry in fs::read_dir(&inner.guests_dir)? {
+                ids.extend(entry?.file_name().to_str().and_then(|name| name.parse::<Uuid>().ok()));
             }
-            Ok(present)
+            Ok(ids)
         };
-        spawn_blocking(present).await?
+        spawn_blocking(list_ids).await?
     }
 
-    /// Forgets a guest: its folder, and its user. It does not run after this.
-    pub(crate) async fn forget(&self, id: Uuid) -> io::Result<()> {
-        if let Some(folder) = Folder::find(self.place(id))? {
-            folder.clear().await?;
-            tpm::stop(&folder).await?;
-            fs::remove_dir_all(folder.path())?;
+    /// Kills a guest, and removes its directory and UID.
+    pub(crate) async fn remove_guest(&self, id: Uuid) -> io::Result<()> {
+        if let Some(dir) = GuestDir::open(self.guest_path(id))? {
+            dir.kill_processes().await?;
+            tpm::stop(&dir).await?;
+            fs::remove_dir_all(dir.path())?;
         }
-        self.0.limits.lift(id);
-        self.0.users.forget(id)
+        self.0.limits.remove(id);
+        self.0.users.release(id)
     }
 
-    /// The user that a guest runs as, and that its devices of the network are for.
+    /// Returns the UID that a guest runs as, which also owns its TAP devices.
     pub(crate) fn user(&self, id: Uuid) -> io::Result<u32> {
-        self.0.users.of(id)
+        self.0.users.get_or_assign(id)
     }
 
-    fn place(&self, id: Uuid) -> PathBuf {
-        self.0.folder.join(id.to_string())
+    fn guest_path(&self, id: Uuid) -> PathBuf {
+        self.0.guests_dir.join(id.to_string())
     }
 }
 
-impl Parts {
+impl HypervisorInner {
     fn launch(
         &self,
-        folder: &Folder,
-        order: &GuestSpec,
+        dir: &GuestDir,
+        spec: &GuestSpec,
         record: &Record,
         memory: Option<Memory>,
     ) -> Result<(), HypervisorError> {
-        let (mut open, mut files) = Open::all(folder, order)?;
+        let (mut descriptors, mut files) = OpenFiles::for_guest(dir, spec)?;
         files.exits_on_panic = self.capabilities.qemu_version >= (7, 1);
-        if let Some((code, _)) = order.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
-            files.firmware = Some(open.add(files::disk(&self.ovmf_dir.join(code), true)?));
+        if let Some((code, _)) = spec.hardware.as_ref().and_then(|hardware| hardware.firmware.files()) {
+            files.firmware = Some(descriptors.add(files::disk(&self.ovmf_dir.join(code), true)?));
         }
-        files.tpm = self.start_tpm(folder, order)?.map(|socket| open.add(socket));
-        if order.has_vhost {
-            files.vhosts = order
+        files.tpm = self.start_tpm(dir, spec)?.map(|socket| descriptors.add(socket));
+        if spec.has_vhost {
+            files.vhosts = spec
                 .nics
                 .iter()
-                .map(|_| files::vhost().map(|device| open.add(device)))
+                .map(|_| files::vhost().map(|device| descriptors.add(device)))
                 .collect::<Result<_, _>>()?;
         }
-        files.shared = memory.map(|memory| open.share(folder, memory)).transpose()?;
+        files.shared = memory.map(|memory| descriptors.add_shared_memory(dir, memory)).transpose()?;
         let config = GuardConfig {
             program: self.qemu.clone(),
             arguments: arguments::arguments(record, &self.accelerator, &files),
-            files: open.0.iter().map(|file| file.as_raw_fd()).collect(),
-            user: self.users.of(order.id)?,
+            files: descriptors.0.iter().map(|file| file.as_raw_fd()).collect(),
+            user: self.users.get_or_assign(spec.id)?,
             group: self.accelerator.group,
-            lease: order.is_leased.then(|| self.lease.clone()),
+            lease: spec.is_leased.then(|| self.lease_path.clone()),
         };
-        let settle = |guard| self.limits.set(order.id, guard, Share::of(order));
-        Ok(self.guard.start(folder, order.id, (&config, open.0), settle)?)
+        let apply_limits = |guard| self.limits.set(spec.id, guard, ProcessLimits::for_guest(spec));
+        Ok(self.guard.start(dir, spec.id, (&config, descriptors.0), apply_limits)?)
     }
 }
 
-async fn accelerate(wanted: Accelerate) -> Result<Accelerator, StartError> {
-    if wanted == Accelerate::Tcg {
+async fn select_accelerator(configured: Accelerate) -> Result<Accelerator, StartError> {
+    if configured == Accelerate::Tcg {
         return Ok(Accelerator::emulated("the configuration says so"));
     }
-    match spawn_blocking(Accelerator::own).await? {
-        Ok(own) => Ok(own),
-        Err(why) if wanted == Accelerate::Auto => Ok(Accelerator::emulated(why)),
-        Err(why) => {
-            Err(ConfigError::invalid("node.accelerator", "kvm", format!("auto or tcg, as {why}")).into())
+    match spawn_blocking(Accelerator::probe_kvm).await? {
+        Ok(kvm) => Ok(kvm),
+        Err(reason) if configured == Accelerate::Auto => Ok(Accelerator::emulated(reason)),
+        Err(reason) => {
+            Err(ConfigError::invalid("node.accelerator", "kvm", format!("auto or tcg, as {reason}")).into())
         }
     }
 }

@@ -1,11 +1,13 @@
-//! Images: what instances are made of.
+//! Importing, storing and caching images.
 //!
-//! Their data is in object storage. It gets there by [`Images::import`], which looks at what is sent before any tool opens it, and from there
-//! to the disk of each machine that needs it, by [`Images::ready`].
+//! [`Images::import`] validates an upload before any tool opens it, and writes it to object storage.
+//! [`Images::ensure_cached`] downloads it from there to each node that needs it.
 //!
 //! # Invariants
-//! - An image is in object storage as a whole before its record is made, and so is a copy on a machine's disk before it is used.
-//! - What may name other files is opened by no program but QEMU's, which runs as a user that owns nothing, and only after its header was read.
+//! - An image is complete in object storage before its record is created, and complete on a node's disk
+//!   before it is used.
+//! - Formats that can reference other files are opened only by QEMU's tools, as an unprivileged user, and
+//!   only after their header has been checked.
 
 mod archive;
 mod conversion;
@@ -37,67 +39,66 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-pub(crate) use self::refusal::Refusal;
+pub(crate) use self::refusal::InvalidImage;
 use self::{
-    conversion::{ConvertedImage, keep},
-    copies::Copies,
+    conversion::{ConvertedImage, convert_upload},
+    copies::ImageCache,
     headers::Kind,
     storage::Storage,
     tools::ToolError,
-    upload::{Named, Uploaded, receive},
+    upload::{DeclaredImage, Uploaded, receive},
 };
 use crate::{
     ImagesConfig,
     metadata::records::{Format, ImageRecord, PartRecord, Stamp},
-    volumes::bases,
+    volumes::backing_image_ids,
 };
 
-/// After an import that has failed.
-const CLEARED_WITHIN: Duration = Duration::from_secs(10);
+/// The time allowed for cleaning up after a failed import.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What a machine's processes know of images. Clones are of the same.
+/// Access to image storage and the node's image cache. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct Images {
-    /// Where images are on their way, without names.
+    /// The directory for the unnamed temporary files of imports.
     data_dir: PathBuf,
     storage: Option<Arc<Storage>>,
-    copies: Arc<Copies>,
+    cache: Arc<ImageCache>,
 }
 
-/// Some of what is sent of an image.
+/// One item of an image upload.
 #[derive(Debug)]
-pub(crate) enum Piece {
+pub(crate) enum UploadChunk {
     Data(Bytes),
-    /// What comes now is what the kernel starts with.
+    /// Marks the end of the kernel and the start of its initrd.
     Initrd,
 }
 
-/// An image on this machine's disk.
+/// The paths of an image in the node's cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Cached {
+pub(crate) struct CachedImage {
     pub(crate) format: Format,
     pub(crate) disk: Option<PathBuf>,
     pub(crate) kernel: Option<PathBuf>,
     pub(crate) initrd: Option<PathBuf>,
 }
 
-/// Why an image was not taken, or is not to be had.
+/// An error from importing or fetching an image.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImageError {
-    /// It is not what it should be.
+    /// The image failed validation.
     #[error(transparent)]
-    Refused(#[from] Refusal),
-    /// Only its sender can unpack it.
+    Invalid(#[from] InvalidImage),
+    /// Contains the name of the missing program.
     #[error("the image is compressed, and {0} is not installed here; unpack it first: {0} -dk FILE")]
-    Packed(&'static str),
+    NoDecompressor(&'static str),
     #[error(
         "the unpacked image exceeds the project's image quota; delete images, or ask an operator for more"
     )]
     OverQuota,
-    /// Its sender has stopped.
+    /// The client's upload stream failed.
     #[error("the image upload is incomplete")]
-    Ended(#[source] Status),
-    /// The configuration names none.
+    UploadInterrupted(#[source] Status),
     #[error("there is no object storage for images; name one in the configuration of plasmavmc: [images]")]
     NoStorage,
     #[error("object storage failed a request for an image")]
@@ -106,49 +107,47 @@ pub(crate) enum ImageError {
     Disk(#[from] io::Error),
     #[error("the image cannot be checked")]
     Tool(#[from] ToolError),
-    /// Several have waited for the same.
+    /// A download failed. The error is shared by all callers that waited for it.
     #[error("the image is not here")]
-    Absent(#[source] Arc<ImageError>),
+    Fetch(#[source] Arc<ImageError>),
 }
 
 impl ImageError {
-    /// What a caller is told.
+    /// Returns the gRPC status code for this error.
     pub(crate) fn code(&self) -> Code {
         match self {
-            Self::Refused(_) | Self::Packed(_) => Code::InvalidArgument,
-            Self::Ended(status) => status.code(),
+            Self::Invalid(_) | Self::NoDecompressor(_) => Code::InvalidArgument,
+            Self::UploadInterrupted(status) => status.code(),
             Self::NoStorage => Code::FailedPrecondition,
-            Self::Storage(error) if error.status().is_none() || error.is_passing() => Code::Unavailable,
+            Self::Storage(error) if error.status().is_none() || error.is_retryable() => Code::Unavailable,
             Self::Disk(error) if error.kind() == ErrorKind::StorageFull => Code::ResourceExhausted,
-            Self::OverQuota | Self::Tool(ToolError::NoRoom(_)) => Code::ResourceExhausted,
+            Self::OverQuota | Self::Tool(ToolError::NoSpace(_)) => Code::ResourceExhausted,
             Self::Tool(ToolError::Missing(_)) => Code::FailedPrecondition,
             Self::Storage(_) | Self::Disk(_) | Self::Tool(_) => Code::Internal,
-            Self::Absent(why) => why.code(),
+            Self::Fetch(cause) => cause.code(),
         }
     }
 
-    /// Whether it does not help to try again.
-    pub(crate) fn is_lasting(&self) -> bool {
+    /// Whether retrying cannot help.
+    pub(crate) fn is_permanent(&self) -> bool {
         match self {
-            Self::Refused(_) | Self::Packed(_) | Self::OverQuota | Self::NoStorage => true,
-            // It has answered, and will not say anything else.
-            Self::Storage(error) => error.status().is_some() && !error.is_passing(),
-            Self::Ended(_) | Self::Disk(_) | Self::Tool(_) => false,
-            Self::Absent(why) => why.is_lasting(),
+            Self::Invalid(_) | Self::NoDecompressor(_) | Self::OverQuota | Self::NoStorage => true,
+            // The server responded with a non-transient error.
+            Self::Storage(error) => error.status().is_some() && !error.is_retryable(),
+            Self::UploadInterrupted(_) | Self::Disk(_) | Self::Tool(_) => false,
+            Self::Fetch(cause) => cause.is_permanent(),
         }
     }
 }
 
 impl Images {
-    /// Gets ready; object storage is not asked yet.
-    ///
-    /// # Errors
-    /// When there can be no object storage by that configuration, or no folder.
+    /// Validates the storage configuration and creates the cache directory, without contacting object
+    /// storage.
     pub(crate) fn new(config: Option<&ImagesConfig>, data_dir: &Path) -> Result<Self, ConfigError> {
-        let folder = data_dir.join("images");
+        let cache_dir = data_dir.join("images");
         let storage = match config {
             Some(config) => {
-                files::private_folder(&folder).map_err(|error| {
+                files::create_private_dir(&cache_dir).map_err(|error| {
                     let found = format!("{}: {error}", data_dir.display());
                     ConfigError::invalid("data_dir", found, "a folder to write to")
                 })?;
@@ -156,104 +155,106 @@ impl Images {
             }
             None => None,
         };
-        Ok(Self { data_dir: data_dir.to_owned(), storage, copies: Arc::new(Copies::new(folder)) })
+        Ok(Self { data_dir: data_dir.to_owned(), storage, cache: Arc::new(ImageCache::new(cache_dir)) })
     }
 
-    /// Takes an image, checks it, and stores it. Its record has no stamp yet. `bytes_max` limits its unpacked size.
+    /// Receives, validates and stores an image, and returns its record without a stamp. `bytes_max` limits
+    /// the unpacked size.
     ///
-    /// # Errors
-    /// Nothing of it is left then, unless object storage is away: after that, [`Images::delete`] takes it away.
+    /// A failed import leaves nothing behind, unless object storage is unavailable. In that case, call
+    /// [`Images::delete`] later.
     pub(crate) async fn import(
         &self,
         id: Uuid,
         spec: &ImageSpec,
-        pieces: impl Stream<Item = Result<Piece, Status>> + Send,
+        chunks: impl Stream<Item = Result<UploadChunk, Status>> + Send,
         bytes_max: u64,
     ) -> Result<ImageRecord, ImageError> {
         self.storage.as_ref().ok_or(ImageError::NoStorage)?;
-        let named = Named::new(kind(spec.format()), &spec.sha256)?;
-        self.store(id, spec, receive(&self.data_dir, &named, pieces).await?, bytes_max).await
+        let declared = DeclaredImage::new(declared_kind(spec.format()), &spec.sha256)?;
+        self.store(id, spec, receive(&self.data_dir, &declared, chunks).await?, bytes_max).await
     }
 
-    /// The same for a file of this node.
+    /// Imports an image from a local file.
     pub(crate) async fn import_file(
         &self,
         id: Uuid,
         spec: &ImageSpec,
         file: std::fs::File,
     ) -> Result<ImageRecord, ImageError> {
-        self.store(id, spec, Uploaded { image: writer::Written::read(file).await?, initrd: None }, u64::MAX)
-            .await
+        let upload = Uploaded { image: writer::WrittenFile::from_file(file).await?, initrd: None };
+        self.store(id, spec, upload, u64::MAX).await
     }
 
     async fn store(
         &self,
         id: Uuid,
         spec: &ImageSpec,
-        sent: Uploaded,
+        upload: Uploaded,
         bytes_max: u64,
     ) -> Result<ImageRecord, ImageError> {
         let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
-        let sha256 = sent.image.sha256.clone();
-        let kept = keep(sent, kind(spec.format()), &spec.member, &self.data_dir, bytes_max).await?;
-        for (name, part) in &kept.parts {
+        let sha256 = upload.image.sha256.clone();
+        let converted =
+            convert_upload(upload, declared_kind(spec.format()), &spec.member, &self.data_dir, bytes_max)
+                .await?;
+        for (name, part) in &converted.parts {
             if let Err(error) = storage.put(id, name, part).await {
-                // Whoever waits hears of the failure soon; where object storage is away, this is tried again by `delete`.
-                drop(timeout(CLEARED_WITHIN, storage.delete(id)).await);
+                // Bound the cleanup so that the error is reported promptly. The caller retries it with
+                // `delete`.
+                drop(timeout(CLEANUP_TIMEOUT, storage.delete(id)).await);
                 return Err(error.into());
             }
         }
-        Ok(record(spec, sha256, &kept))
+        Ok(build_record(spec, sha256, &converted))
     }
 
-    /// Deletes an image from object storage, also one that was not imported to its end.
-    ///
-    /// # Errors
-    /// Some of it may be there still.
+    /// Deletes a complete or partly imported image from object storage. After an error, some objects may
+    /// remain.
     pub(crate) async fn delete(&self, id: Uuid) -> Result<(), ImageError> {
         let storage = self.storage.as_ref().ok_or(ImageError::NoStorage)?;
         Ok(storage.delete(id).await?)
     }
 
-    /// An image on this machine's disk, which is fetched if it is not there. `progress` gets percents.
-    ///
-    /// # Errors
-    /// When it is not there, and cannot be fetched.
-    pub(crate) async fn ready(
+    /// Returns an image from the node's cache, downloading it first if necessary. `progress` receives
+    /// percentages.
+    pub(crate) async fn ensure_cached(
         &self,
         id: Uuid,
         record: &ImageRecord,
         progress: &(dyn Fn(u8) + Send + Sync),
-    ) -> Result<Cached, ImageError> {
-        let fetched = self.copies.get(id, &record.parts, self.storage.clone(), progress).await;
-        fetched.map_err(ImageError::Absent)?;
-        let path = |name: &str| record.parts.contains_key(name).then(|| self.copies.path(id, name));
-        let (disk, kernel, initrd) = (path("disk"), path("kernel"), path("initrd"));
-        Ok(Cached { format: record.format, disk, kernel, initrd })
+    ) -> Result<CachedImage, ImageError> {
+        let fetched = self.cache.get(id, &record.parts, self.storage.clone(), progress).await;
+        fetched.map_err(ImageError::Fetch)?;
+        let path = |name: &str| record.parts.contains_key(name).then(|| self.cache.path(id, name));
+        let disk = path("disk");
+        let kernel = path("kernel");
+        let initrd = path("initrd");
+        Ok(CachedImage { format: record.format, disk, kernel, initrd })
     }
 
-    /// How many images are on this machine's disk, and how many bytes they have.
-    pub(crate) fn taken(&self) -> (u64, u64) {
-        self.copies.taken()
+    /// Returns the number of cached images and their total size in bytes.
+    pub(crate) fn cache_usage(&self) -> (u64, u64) {
+        self.cache.usage()
     }
 
-    /// Deletes copies of images that nobody uses here. What a volume goes on from stays, also when the image is deleted.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) async fn keep_only(&self, used: &BTreeSet<Uuid>) -> io::Result<()> {
-        let (copies, data_dir, mut used) = (Arc::clone(&self.copies), self.data_dir.clone(), used.clone());
-        files::apart(move || {
-            used.extend(bases(&data_dir)?);
-            copies.keep_only(&used)
+    /// Evicts unused images from the cache. Backing images of local volumes are kept, even if the image has
+    /// been deleted.
+    pub(crate) async fn evict_unused(&self, used: &BTreeSet<Uuid>) -> io::Result<()> {
+        let cache = Arc::clone(&self.cache);
+        let data_dir = self.data_dir.clone();
+        let mut used = used.clone();
+        files::run_blocking(move || {
+            used.extend(backing_image_ids(&data_dir)?);
+            cache.evict_unused(&used)
         })
         .await
     }
 }
 
-/// What its sender says that an image is.
-fn kind(named: ImageFormat) -> Option<Kind> {
-    match named {
+/// Converts the format that the client declared.
+fn declared_kind(declared: ImageFormat) -> Option<Kind> {
+    match declared {
         ImageFormat::Unspecified => None,
         ImageFormat::Raw => Some(Kind::Raw),
         ImageFormat::Qcow2 => Some(Kind::Qcow2),
@@ -266,18 +267,18 @@ fn kind(named: ImageFormat) -> Option<Kind> {
     }
 }
 
-fn record(spec: &ImageSpec, sha256: String, kept: &ConvertedImage) -> ImageRecord {
-    let part = |(name, part): &(&str, writer::Written)| {
+fn build_record(spec: &ImageSpec, sha256: String, converted: &ConvertedImage) -> ImageRecord {
+    let part = |(name, part): &(&str, writer::WrittenFile)| {
         ((*name).to_owned(), PartRecord { bytes: part.bytes, sha256: part.sha256.clone() })
     };
     ImageRecord {
         name: spec.name.clone(),
         description: spec.description.clone(),
-        format: kept.format,
-        stored_bytes: kept.parts.iter().map(|(_, part)| part.bytes).sum(),
-        disk_bytes: kept.disk_bytes,
+        format: converted.format,
+        stored_bytes: converted.parts.iter().map(|(_, part)| part.bytes).sum(),
+        disk_bytes: converted.disk_bytes,
         sha256,
-        parts: kept.parts.iter().map(part).collect(),
+        parts: converted.parts.iter().map(part).collect(),
         is_public: spec.is_public,
         is_gone: false,
         memory_mib_min: spec.memory_mib_min,

@@ -1,12 +1,15 @@
-//! Leases: how long a machine may run those instances that are started elsewhere when it is lost. Pure.
+//! Node leases, which fence instances that are restarted elsewhere when their node fails. This module does no
+//! I/O.
 //!
-//! A machine writes its lease again and again. After each time, its guests may run for so long ([`HOLDS`]), counted from *before* the write;
-//! their guards end them then, whatever has become of the machine's process. Who has seen a lease unchanged for longer than that
-//! ([`SILENCE`]) takes it, and starts the instances elsewhere. So no clock is compared with another one: they only have to run about as fast.
+//! A node renews its lease periodically. Each renewal lets its leased guests run for [`LEASE_DURATION`],
+//! counted from *before* the write. After that, their guard processes kill them, whatever the state of the
+//! node's server process. Another node that sees the lease unchanged for the longer [`TAKEOVER_DELAY`] takes
+//! it over and restarts the instances elsewhere. Clocks are never compared across nodes: they only have to
+//! run at about the same rate.
 //!
 //! # Invariants
-//! - While a machine's guests may run, nobody else has its lease.
-//! - A machine that has lost its lease ends those guests before it writes it anew.
+//! - While a node's leased guests may run, no other node holds its lease.
+//! - A node that has lost its lease kills those guests before it reacquires the lease.
 
 mod holder;
 mod observations;
@@ -18,12 +21,12 @@ pub(crate) use self::{
     observations::Observations,
 };
 
-/// How long guests may run after their machine has begun to write its lease.
-pub(crate) const HOLDS: Duration = Duration::from_secs(8);
-/// Between two times that it does.
-pub(crate) const WRITE_EVERY: Duration = Duration::from_secs(2);
-/// How long others have to see a lease unchanged until they may take it. A guard needs a fraction of a second to end its guest.
-pub(crate) const SILENCE: Duration = Duration::from_secs(10);
+/// How long guests may run after their node starts a successful lease write.
+pub(crate) const LEASE_DURATION: Duration = Duration::from_secs(8);
+pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+/// How long another node must see a lease unchanged before taking it over. The margin covers the fraction of
+/// a second that a guard needs to kill its guest.
+pub(crate) const TAKEOVER_DELAY: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests;

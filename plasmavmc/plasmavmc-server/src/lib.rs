@@ -1,18 +1,23 @@
 //! PlasmaVMC: virtual machines that start quickly and are never run twice.
 //!
-//! There are two halves that meet only in the store. The **control half** turns a call of the API into one commit: `api` (gRPC shells, and EC2's
-//! API over them) → `spec` (what is accepted, pure) → `editor` (reads, decides, commits, and decides again when somebody was first); where an
-//! instance is put, `plasmavmc-placement` chooses. The **machine half** turns records into processors that run: `wanted` (the records that the
-//! machine works by) → `plan` (its instances, each with all that it is made of) → `reconciler` (a task for each instance, which compares what is wanted
-//! with what there is, and does the next step) → `hypervisor` (QEMU), `images` (from object storage to the machine's disk), `volumes` (files that
-//! are disks), `seed` (what a guest is told when it boots for the first time) and `networks` (ports, which are PrismNET's). What a machine makes of
-//! an instance, it writes down by `reports`, and `status` explains it to people.
+//! The server has two halves, which communicate only through the metadata store.
+//!
+//! The **control plane** turns an API call into one commit: `api` (gRPC handlers, with the EC2 API on top) →
+//! `spec` (pure validation) → `editor` (reads, decides, commits, and retries on conflict).
+//! `plasmavmc-placement` chooses an instance's node.
+//!
+//! The **node agent** turns records into running guests: `desired_state` (the records relevant to the node) →
+//! `plan` (its instances with their dependencies) → `reconciler` (one task per instance, which compares
+//! desired and actual state and takes the next step) → `hypervisor` (QEMU), `images` (downloads from object
+//! storage), `volumes` (disk files), `seed` (first-boot configuration) and `networks` (PrismNET ports). The
+//! node records each instance's state through `reports`, and `status` presents it to users.
 //!
 //! # Invariants
-//! - A change is one commit, and takes effect whole or not at all. What a machine has is never given out twice.
-//! - An instance runs at the machine that its record names, and at no other. Where a machine may be lost, `leases` see to that.
-//! - Guests go on when this process ends; the next one finds them again.
-//! - No file of a guest's is read before its header was looked at, and no guest's process may do more than run the guest.
+//! - A change is one atomic commit. A node's resources are never allocated twice.
+//! - An instance runs only on the node that its record names. If it can fail over, `leases` enforces this.
+//! - Guests keep running when this process exits, and the next process adopts them.
+//! - A guest's disk file is used only after its header has been validated, and a guest's process has no
+//!   privileges beyond running the guest.
 
 mod api;
 mod backups;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// Serves the many small allocations of each change; see also flaredb-server's.
+/// mimalloc handles the many small allocations of each change. See also flaredb-server's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -1,6 +1,6 @@
-//! PlasmaVMC's part of the metadata store: its namespace, its keys and records.
+//! PlasmaVMC's part of the metadata store: its namespace, keys and records.
 //!
-//! [`ServiceStore`] is what the rest of the crate reads and writes through, whatever backend stands behind it.
+//! The rest of the crate reads and writes through [`ServiceStore`], independently of the backend.
 
 pub(crate) mod backends;
 pub(crate) mod backups;
@@ -9,8 +9,8 @@ pub(crate) mod records;
 
 use metadata_store::{LazyStore, Namespace};
 
-/// The namespace, by the table that all services share.
+/// PlasmaVMC's entry in the namespace table that all services share.
 pub(crate) const NAMESPACE: Namespace = Namespace { name: "plasmavmc", prefix: keys::PREFIX };
 
-/// PlasmaVMC's metadata store, whatever the backend, and before there is one.
+/// A backend-independent handle to PlasmaVMC's metadata store. It exists before the backend is opened.
 pub(crate) type ServiceStore = LazyStore;

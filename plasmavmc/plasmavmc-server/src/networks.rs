@@ -1,7 +1,7 @@
-//! PrismNET's API, as far as instances need it: a port for each of their network interfaces.
+//! A PrismNET client that manages one port for each network interface of an instance.
 //!
-//! Ports are made before there is an instance, and deleted after its guest has ended. What is left if whoever makes them dies in between is
-//! found by who they say they are for ([`orphans::OrphanPort`]).
+//! Ports are created before their instance and deleted after its guest has exited. Ports leaked by a crash in
+//! between are found by their device owner and device ID ([`orphans::OrphanPort`]).
 
 pub(crate) mod device;
 mod lookup;
@@ -17,30 +17,29 @@ use tonic::{Code, Response, Status, transport::Channel};
 
 use crate::config::NetworksConfig;
 
-/// How long PrismNET may take for a call.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// What ports that were made for instances say they belong to, as in OpenStack.
-const OWNER: &str = "compute:plasmavmc";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The `device_owner` of ports created for instances, following OpenStack's convention.
+const DEVICE_OWNER: &str = "compute:plasmavmc";
 
-/// PrismNET's API. Clones share the connection.
+/// A client for PrismNET's API. Clones share the connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Networks {
     channel: Channel,
-    /// Its URL.
+    /// The API's URL.
     api: String,
     tls: ClientTls,
 }
 
 impl Networks {
-    /// Calls nobody yet. Needs a tokio runtime.
+    /// Creates a client that connects lazily. Requires a Tokio runtime.
     pub(crate) fn new(config: &NetworksConfig, context: &Context) -> Result<Self, ConfigError> {
         let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
-        let wrong = |error: ClientError| {
+        let config_error = |error: ClientError| {
             let found = format!("{:?} ({})", config.api, chain(&error));
             ConfigError::invalid("networks.api", found, "the URL of PrismNET's control API")
         };
-        let endpoint = tls.endpoint(&config.api).map_err(wrong)?;
-        let channel = endpoint.timeout(ANSWER_WITHIN).connect_lazy();
+        let endpoint = tls.endpoint(&config.api).map_err(config_error)?;
+        let channel = endpoint.timeout(REQUEST_TIMEOUT).connect_lazy();
         Ok(Self { channel, api: config.api.clone(), tls })
     }
 
@@ -52,27 +51,27 @@ impl Networks {
         NetworksClient::new(self.channel.clone())
     }
 
-    /// What PrismNET has answered, or why it has not, in words that our own callers understand.
-    fn answer<T>(&self, answered: Result<Response<T>, Status>) -> Result<T, Status> {
-        answered.map(Response::into_inner).map_err(|status| match status.source() {
-            // Nobody there has said this.
+    /// Extracts the response message, or converts the error to a status that makes sense to PlasmaVMC's own
+    /// callers.
+    fn map_response<T>(&self, result: Result<Response<T>, Status>) -> Result<T, Status> {
+        result.map(Response::into_inner).map_err(|status| match status.source() {
+            // A status with a source is a transport error, not a response from PrismNET.
             Some(_) => {
-                let why = self.tls.explain(&status);
-                Status::unavailable(format!("PrismNET does not answer at {}: {why}", self.api))
+                let reason = self.tls.explain(&status);
+                Status::unavailable(format!("PrismNET does not answer at {}: {reason}", self.api))
             }
             None => Status::new(status.code(), status.message()),
         })
     }
 }
 
-/// What was to go may be gone already.
-fn gone(answered: Result<(), Status>) -> Result<(), Status> {
-    answered.or_else(|status| if status.code() == Code::NotFound { Ok(()) } else { Err(status) })
+fn ignore_not_found(result: Result<(), Status>) -> Result<(), Status> {
+    result.or_else(|status| if status.code() == Code::NotFound { Ok(()) } else { Err(status) })
 }
 
-/// Part of an answer.
-fn read<T: FromStr>(what: &str, text: &str) -> Result<T, Status> {
-    text.parse().map_err(|_none| Status::internal(format!("PrismNET returned an invalid {what}: {text:?}")))
+/// Parses a field of a PrismNET response.
+fn parse_field<T: FromStr>(field: &str, text: &str) -> Result<T, Status> {
+    text.parse().map_err(|_error| Status::internal(format!("PrismNET returned an invalid {field}: {text:?}")))
 }
 
 #[cfg(test)]

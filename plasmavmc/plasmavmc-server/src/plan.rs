@@ -1,7 +1,8 @@
-//! A node's desired state: its instances and the volumes that it stores. Pure.
+//! A node's desired state: its instances and the volumes that it stores. This module does no I/O.
 //!
-//! A [`Plan`] does not change any more. Each [`Instance`] in it has all that decides what becomes of it, and is the same object as in the
-//! plan before while none of that has changed: so whoever looks after one finds out by comparing pointers whether there is anything to do.
+//! A [`Plan`] is immutable. Each [`Instance`] holds all the records needed to reconcile it, and keeps the
+//! same `Arc` from one plan to the next while they are unchanged. A worker therefore detects changes by
+//! comparing pointers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,120 +13,127 @@ use metadata_store::Version;
 use uuid::Uuid;
 
 use crate::{
-    desired_state::{DesiredState, Owned},
+    desired_state::{DesiredState, ProjectInstance},
     metadata::{
         keys,
         records::{ImageRecord, InstanceRecord, SnapshotRecord, TemplateRecord, VolumeRecord},
     },
 };
 
-/// All that a machine works by.
+/// The desired state of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
-    /// Of the last change that is in it; 0: nothing is known yet.
+    /// The store version of the latest change included, or 0 before the records are loaded.
     pub(crate) version: Version,
     pub(crate) instances: BTreeMap<Uuid, Arc<Instance>>,
-    /// The volumes whose data is here, attached or not.
+    /// The volumes stored on this node, attached or not.
     pub(crate) volumes: BTreeMap<Uuid, Arc<VolumeRecord>>,
-    /// Those that the machine has or is to have, and those of its instances.
+    /// The templates assigned to this node, and those that its instances use.
     pub(crate) templates: BTreeMap<Uuid, TemplateSource>,
-    /// The volumes whose files the machine is to delete.
+    /// The volumes whose files this node must delete.
     pub(crate) deletions: BTreeSet<Uuid>,
-    machine: String,
+    node: String,
 }
 
-/// A template, and what it boots.
+/// A template and the image that it boots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TemplateSource {
     pub(crate) template: Arc<TemplateRecord>,
     pub(crate) image: Arc<ImageRecord>,
 }
 
-/// An instance that is wanted at this machine, with what it is made of.
+/// An instance assigned to this node, with the records that it depends on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Instance {
     pub(crate) id: Uuid,
-    owned: Arc<Owned>,
-    /// Those that it has, and those that its snapshots are of.
+    entry: Arc<ProjectInstance>,
+    /// The attached volumes, and those included in the instance's snapshots.
     pub(crate) volumes: BTreeMap<Uuid, Arc<VolumeRecord>>,
-    /// What it and its volumes are made of.
+    /// The images used by the instance and its volumes.
     pub(crate) images: BTreeMap<Uuid, Arc<ImageRecord>>,
     pub(crate) snapshots: BTreeMap<Uuid, Arc<SnapshotRecord>>,
 }
 
 impl Plan {
-    /// The plan of a machine that knows nothing yet.
-    pub(crate) fn new(machine: String) -> Self {
-        Self { machine, ..Self::default() }
+    /// Creates an empty plan, for use until the records are loaded.
+    pub(crate) fn new(node: String) -> Self {
+        Self { node, ..Self::default() }
     }
 
-    /// The instance here that has a port.
-    pub(crate) fn instance_at(&self, port: Uuid) -> Option<&Instance> {
+    /// Returns the local instance that owns `port`.
+    pub(crate) fn instance_by_port(&self, port: Uuid) -> Option<&Instance> {
         let has_port = |instance: &&Arc<Instance>| instance.record().nics.iter().any(|nic| nic.port == port);
         self.instances.values().find(has_port).map(|instance| &**instance)
     }
 
-    /// The same instance as before, if it is the same.
-    fn instance(&self, id: Uuid, owned: &Arc<Owned>, wanted: &DesiredState) -> Arc<Instance> {
-        let next = Instance::new(id, Arc::clone(owned), wanted);
+    /// Builds an instance, reusing this plan's `Arc` if the instance is unchanged.
+    fn build_instance(
+        &self,
+        id: Uuid,
+        entry: &Arc<ProjectInstance>,
+        desired: &DesiredState,
+    ) -> Arc<Instance> {
+        let next = Instance::new(id, Arc::clone(entry), desired);
         match self.instances.get(&id) {
-            Some(before) if **before == next => Arc::clone(before),
+            Some(previous) if **previous == next => Arc::clone(previous),
             _ => Arc::new(next),
         }
     }
 }
 
 impl photon_records::Plan<DesiredState> for Plan {
-    fn next(&self, wanted: &DesiredState) -> Self {
-        let here = wanted.instances.of(&self.machine);
-        let volumes = wanted.volumes.of(&self.machine);
+    fn next(&self, desired: &DesiredState) -> Self {
+        let local_instances = desired.instances.in_group(&self.node);
+        let volumes = desired.volumes.in_group(&self.node);
         let instances: BTreeMap<Uuid, Arc<Instance>> =
-            here.map(|(id, owned)| (id, self.instance(id, owned, wanted))).collect();
-        let own = wanted.templates.of(&self.machine).map(|(id, _)| id);
-        let needed = instances.values().filter_map(|instance| instance.record().template);
-        let mold = |id: Uuid| {
-            let template = Arc::clone(wanted.templates.get(id)?);
-            let image = Arc::clone(wanted.images.get(template.image)?);
+            local_instances.map(|(id, entry)| (id, self.build_instance(id, entry, desired))).collect();
+        let local_templates = desired.templates.in_group(&self.node).map(|(id, _)| id);
+        let used_templates = instances.values().filter_map(|instance| instance.record().template);
+        let template_source = |id: Uuid| {
+            let template = Arc::clone(desired.templates.get(id)?);
+            let image = Arc::clone(desired.images.get(template.image)?);
             Some((id, TemplateSource { template, image }))
         };
-        let ordered = keys::deletions(&self.machine);
-        let deletions = wanted.deletions.iter().filter(|key| key.starts_with(&ordered));
+        let deletion_prefix = keys::deletions(&self.node);
+        let deletions = desired.deletions.iter().filter(|key| key.starts_with(&deletion_prefix));
         Self {
-            version: wanted.version,
+            version: desired.version,
             deletions: deletions.filter_map(|key| keys::id_of(key)).collect(),
-            templates: own.chain(needed).filter_map(mold).collect(),
+            templates: local_templates.chain(used_templates).filter_map(template_source).collect(),
             instances,
             volumes: volumes.map(|(id, volume)| (id, Arc::clone(volume))).collect(),
-            machine: self.machine.clone(),
+            node: self.node.clone(),
         }
     }
 }
 
 impl Instance {
-    pub(crate) fn new(id: Uuid, owned: Arc<Owned>, wanted: &DesiredState) -> Self {
-        let of_snapshots = wanted.snapshots.of(&id).map(|(id, snapshot)| (id, Arc::clone(snapshot)));
-        let snapshots: BTreeMap<Uuid, Arc<SnapshotRecord>> = of_snapshots.collect();
-        let own = owned.record.disks.iter().map(|disk| disk.volume);
-        let others = snapshots.values().flat_map(|snapshot| snapshot.volumes.iter().copied());
-        let volume = |id: Uuid| Some((id, Arc::clone(wanted.volumes.get(id)?)));
-        let volumes: BTreeMap<Uuid, Arc<VolumeRecord>> = own.chain(others).filter_map(volume).collect();
+    pub(crate) fn new(id: Uuid, entry: Arc<ProjectInstance>, desired: &DesiredState) -> Self {
+        let instance_snapshots =
+            desired.snapshots.in_group(&id).map(|(id, snapshot)| (id, Arc::clone(snapshot)));
+        let snapshots: BTreeMap<Uuid, Arc<SnapshotRecord>> = instance_snapshots.collect();
+        let attached_volumes = entry.record.disks.iter().map(|disk| disk.volume);
+        let snapshot_volumes = snapshots.values().flat_map(|snapshot| snapshot.volumes.iter().copied());
+        let volume = |id: Uuid| Some((id, Arc::clone(desired.volumes.get(id)?)));
+        let volumes: BTreeMap<Uuid, Arc<VolumeRecord>> =
+            attached_volumes.chain(snapshot_volumes).filter_map(volume).collect();
         let images = volumes
             .values()
             .filter_map(|volume| volume.image)
-            .chain(owned.record.image)
-            .chain(owned.record.cdrom);
-        let image = |id: Uuid| Some((id, Arc::clone(wanted.images.get(id)?)));
+            .chain(entry.record.image)
+            .chain(entry.record.cdrom);
+        let image = |id: Uuid| Some((id, Arc::clone(desired.images.get(id)?)));
         let images = images.filter_map(image).collect();
-        Self { id, owned, volumes, images, snapshots }
+        Self { id, entry, volumes, images, snapshots }
     }
 
-    /// The id of the project that it belongs to.
+    /// Returns the ID of the instance's project.
     pub(crate) fn project(&self) -> &str {
-        &self.owned.project
+        &self.entry.project
     }
 
     pub(crate) fn record(&self) -> &InstanceRecord {
-        &self.owned.record
+        &self.entry.record
     }
 }
 

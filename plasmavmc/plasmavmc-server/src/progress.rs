@@ -1,6 +1,6 @@
 //! Progress reports of long transfers.
 
-/// Gets the bytes that are done, and their total.
+/// A callback that receives the bytes transferred so far and the total.
 pub(crate) type Progress<'a> = &'a (dyn Fn(u64, u64) + Send + Sync);
 
 pub(crate) fn percent(done: u64, total: u64) -> u8 {

@@ -2,17 +2,18 @@
 
 use photon_records::Countable;
 
-/// What a project has, and may have.
+/// A project's usage and limits.
 pub(crate) type QuotaUsage = photon_records::QuotaUsage<Quota>;
 
-/// Why a project does not get something, or is not closed.
+/// An error from charging a quota or closing a project.
 pub(crate) type QuotaError = photon_records::QuotaError<Quota>;
 
-/// What takes room somewhere. A project that has none of these can be closed; what else it has goes with the project.
+/// Resources that consume capacity and must be deleted before their project can be closed. All others are
+/// deleted with the project.
 pub(crate) const DELETION_BLOCKERS: [Quota; 4] =
     [Quota::Instances, Quota::Volumes, Quota::Snapshots, Quota::Images];
 
-/// What projects have so much of.
+/// A resource that is subject to a per-project quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Quota {
     Instances,
@@ -31,7 +32,6 @@ pub(crate) enum Quota {
 }
 
 impl Quota {
-    /// All of them.
     pub(crate) const ALL: [Self; 12] = [
         Self::Instances,
         Self::Cpus,
@@ -99,7 +99,7 @@ impl Countable for Quota {
     }
 }
 
-/// What so many bytes count for.
+/// Converts bytes to GiB, rounding up.
 pub(crate) fn gib(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 30)
 }
@@ -109,22 +109,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusal_says_how_much_there_may_be() {
-        let mut held = QuotaUsage::default();
-        held.limit(Quota::MemoryMib, 1_024);
-        let refused = held.gain(Quota::MemoryMib, 2_048).unwrap_err().to_string();
-        assert!(refused.starts_with("the project may have 1024 MiB of memory, has 0"), "{refused}");
+    fn quota_error_states_limit_and_usage() {
+        let mut usage = QuotaUsage::default();
+        usage.limit(Quota::MemoryMib, 1_024);
+        let error = usage.allocate(Quota::MemoryMib, 2_048).unwrap_err().to_string();
+        assert!(error.starts_with("the project may have 1024 MiB of memory, has 0"), "{error}");
     }
 
     #[test]
-    fn closed_project_has_nothing_that_takes_room() {
-        let mut held = QuotaUsage::default();
-        held.gain(Quota::KeyPairs, 1).unwrap();
-        held.gain(Quota::Images, 1).unwrap();
-        let refused = held.close(&DELETION_BLOCKERS).unwrap_err();
-        assert_eq!(refused.to_string(), "the project has 1 image, which must be deleted first");
-        held.lose(Quota::Images, 1);
-        held.close(&DELETION_BLOCKERS).unwrap();
-        assert_eq!(held.gain(Quota::Instances, 1), Err(QuotaError::Closed));
+    fn only_deletion_blockers_prevent_closing_a_project() {
+        let mut usage = QuotaUsage::default();
+        usage.allocate(Quota::KeyPairs, 1).unwrap();
+        usage.allocate(Quota::Images, 1).unwrap();
+        let error = usage.close(&DELETION_BLOCKERS).unwrap_err();
+        assert_eq!(error.to_string(), "the project has 1 image, which must be deleted first");
+        usage.release(Quota::Images, 1);
+        usage.close(&DELETION_BLOCKERS).unwrap();
+        assert_eq!(usage.allocate(Quota::Instances, 1), Err(QuotaError::Closed));
     }
 }

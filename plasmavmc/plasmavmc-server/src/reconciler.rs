@@ -1,11 +1,11 @@
 //! The reconciler, which runs this node's instances as their records specify.
 //!
-//! `crew` has somebody look after each instance (`worker`): whenever something happens, `steps` decides by what is wanted and what there is
-//! what comes next, and `job` does it. What was done is in `past`, for a new process; what is left of instances that are gone, `sweep`
-//! finds.
+//! `workers` runs one `worker` per instance. On every event, `steps` compares the desired and observed state
+//! to choose the next steps, and `job` executes them. `journal` persists completed actions for the next
+//! process, and `sweep` finds leftovers of deleted instances.
 //!
-//! Guests go on when the process ends, and the next one finds them. Only one process at a time looks after them, and it tells nobody
-//! anything before it has found them all.
+//! Guests keep running when this process exits, and the next process adopts them. Only one process manages
+//! them at a time, and it reports no status until it has found them all.
 
 mod backoff;
 mod backups;
@@ -50,12 +50,12 @@ use self::{
     failover::FailoverController,
     guests::Guests,
     host_shutdown::HostShutdown,
-    job::Tools,
+    job::NodeServices,
     journal::Journal,
     lease::Lease,
     metrics::InstanceMetrics,
     sweep::Sweeper,
-    templates::{Nursery, Templates},
+    templates::{TemplateBuilder, Templates},
     transfer_slots::TransferSlots,
     workers::Workers,
 };
@@ -69,7 +69,7 @@ use crate::{
     images::Images,
     metadata::{
         keys,
-        records::{HostRecord, MachineRecord},
+        records::{HostRecord, NodeRecord},
     },
     networks::Networks,
     plan::Plan,
@@ -77,16 +77,17 @@ use crate::{
     volumes::Volumes,
 };
 
-/// Between two writes of by which records the machine works. Nobody waits for that.
-const PAUSE: Duration = Duration::from_secs(1);
-/// How long a new process waits for the records until it takes over without them.
-const KNOWN_WITHIN: Duration = Duration::from_secs(10);
-/// What still tells others of the machine has so long to come to its end.
-const TOLD_WITHIN: Duration = Duration::from_secs(3);
+/// Minimum interval between reports of the store version that this node has applied. No request waits for
+/// these reports.
+const VERSION_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a new process waits for the records before it takes over without them.
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long background tasks, such as status reporting, may take to finish at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the machine's part is made of.
+/// The dependencies needed to start the reconciler.
 #[derive(Debug)]
-pub(crate) struct Parts<'a> {
+pub(crate) struct ReconcilerDeps<'a> {
     pub(crate) node: &'a NodeConfig,
     pub(crate) config: &'a Config,
     pub(crate) editor: Editor,
@@ -95,89 +96,90 @@ pub(crate) struct Parts<'a> {
     pub(crate) context: &'a Context,
 }
 
-/// The guests of this machine. Clones are of the same.
+/// A handle to this node's reconciler and its guests. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct Reconciler {
     plans: watch::Receiver<Arc<Plan>>,
-    tools: Arc<Tools>,
+    services: Arc<NodeServices>,
 }
 
 impl Reconciler {
-    /// Starts what follows the records, and what makes them real.
-    pub(crate) async fn start(parts: Parts<'_>) -> Result<Self, StartError> {
-        let Parts { node, config, editor, images, networks, context } = parts;
-        let (machine, data_dir) = (node.machine()?, config.data_dir.as_path());
-        let hypervisor = Hypervisor::find(node, data_dir).await?;
-        let host = host((node, config), data_dir, &hypervisor, context)?;
-        let (store, condition) = (editor.store().clone(), context.health.condition("instances"));
-        let first = Plan::new(machine.clone());
-        let (feed, plans) =
-            Informer::<DesiredState, Plan>::new(store, keys::PREFIX, data_dir, first, condition)?;
-        let feed = feed.pass_on(&context.takeover);
-        context.tasks.spawn_critical("feed", feed.run(context.tasks.shutdown()));
-        let (volumes, own) = (Volumes::new(data_dir)?, (machine.as_str().into(), node.address));
-        let copies = Copies::new(own, editor.clone(), hypervisor.clone(), volumes.clone());
+    /// Starts the informer that watches the records, and the task that reconciles them.
+    pub(crate) async fn start(deps: ReconcilerDeps<'_>) -> Result<Self, StartError> {
+        let ReconcilerDeps { node, config, editor, images, networks, context } = deps;
+        let node_name = node.node_name()?;
+        let data_dir = config.data_dir.as_path();
+        let hypervisor = Hypervisor::probe(node, data_dir).await?;
+        let host = host_record((node, config), data_dir, &hypervisor, context)?;
+        let store = editor.store().clone();
+        let condition = context.health.condition("instances");
+        let initial_plan = Plan::new(node_name.clone());
+        let (informer, plans) =
+            Informer::<DesiredState, Plan>::new(store, keys::PREFIX, data_dir, initial_plan, condition)?;
+        let informer = informer.with_takeover(&context.takeover);
+        context.tasks.spawn_critical("feed", informer.run(context.tasks.shutdown()));
+        let volumes = Volumes::new(data_dir)?;
+        let identity = (node_name.as_str().into(), node.address);
+        let copies = Copies::new(identity, editor.clone(), hypervisor.clone(), volumes.clone());
         let templates = Templates::open(data_dir, hypervisor.clone(), plans.clone())?;
         let reports = Reports::default();
-        let figures = InstanceMetrics {
-            machine: machine.as_str().into(),
+        let metrics = InstanceMetrics {
+            node: node_name.as_str().into(),
             data_dir: data_dir.to_owned(),
             reports: reports.clone(),
             hosts: editor.hosts().clone(),
             images: images.clone(),
         };
-        let tools = Tools {
-            author: Author { is_operator: false, name: format!("machine {machine}") },
-            machine,
+        let services = NodeServices {
+            author: Author { is_operator: false, name: format!("machine {node_name}") },
+            node: node_name,
             hypervisor,
             volumes,
             copies,
             backups: Targets::new(editor.store().clone(), config),
             claims: Claims::default(),
             transfers: TransferSlots::new(),
-            ways: Tunnels::new(editor.hosts().clone(), context),
+            tunnels: Tunnels::new(editor.hosts().clone(), context),
             images,
             networks,
             editor,
             reports,
-            tally: figures.show(&context.metrics),
-            diary: Journal::open(data_dir)?,
+            metrics: metrics.register(&context.metrics),
+            journal: Journal::open(data_dir)?,
             guests: Guests::default(),
             templates,
             lease: Lease::default(),
             host_shutdown: HostShutdown::new(data_dir),
-            leaving: CancellationToken::new(),
+            shutdown: CancellationToken::new(),
         };
-        let reconciler = Self { plans: plans.clone(), tools: Arc::new(tools) };
-        context
-            .tasks
-            .spawn_critical("reconciler", keep(Arc::clone(&reconciler.tools), host, plans, context.clone()));
+        let reconciler = Self { plans: plans.clone(), services: Arc::new(services) };
+        let task = run_reconciler(Arc::clone(&reconciler.services), host, plans, context.clone());
+        context.tasks.spawn_critical("reconciler", task);
         Ok(reconciler)
     }
 
-    /// The guest of an instance, if it runs here, or has run last.
+    /// Returns an instance's running or most recently exited guest on this node.
     pub(crate) fn guest(&self, instance: Uuid) -> Option<Guest> {
-        self.tools.guests.get(instance)
+        self.services.guests.get(instance)
     }
 
-    /// The copies that other machines have here.
+    /// Returns the replicas that this node stores for other nodes.
     pub(crate) fn copies(&self) -> &Copies {
-        &self.tools.copies
+        &self.services.copies
     }
 
-    /// What this machine is called.
-    pub(crate) fn machine(&self) -> &str {
-        &self.tools.machine
+    pub(crate) fn node_name(&self) -> &str {
+        &self.services.node
     }
 
-    /// What this machine works by now.
+    /// Returns this node's current plan.
     pub(crate) fn plan(&self) -> Arc<Plan> {
         Arc::clone(&self.plans.borrow())
     }
 }
 
-/// What everybody may know of the machine.
-fn host(
+/// Builds the record that advertises this node's capacity and capabilities.
+fn host_record(
     (node, config): (&NodeConfig, &Config),
     data_dir: &Path,
     hypervisor: &Hypervisor,
@@ -189,93 +191,121 @@ fn host(
         capacity: reports::capacity(node, data_dir)?,
         accelerator: accelerator.to_owned(),
         accelerator_reason: accelerator_reason.to_owned(),
-        node: config.registry.machine(),
-        api: config.asked_at(context),
+        node: config.registry.node_name(),
+        api: config.advertised_url(context),
         capabilities: Some(hypervisor.capabilities().clone()),
     })
 }
 
-async fn keep(tools: Arc<Tools>, host: HostRecord, mut plans: watch::Receiver<Arc<Plan>>, context: Context) {
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
-    let begins = async {
-        if takeover.is_under_way() {
-            // The old process goes on until this one knows what is wanted.
-            drop(timeout(KNOWN_WITHIN, plans.wait_for(|plan| plan.version > Version::ABSENT)).await);
+async fn run_reconciler(
+    services: Arc<NodeServices>,
+    host: HostRecord,
+    mut plans: watch::Receiver<Arc<Plan>>,
+    context: Context,
+) {
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
+    let startup = async {
+        if takeover.is_in_progress() {
+            // Let the old process keep running until this one has loaded the desired state.
+            drop(timeout(INITIAL_SYNC_TIMEOUT, plans.wait_for(|plan| plan.version > Version::ABSENT)).await);
         }
         takeover.succeed().await;
         let turn = takeover.turn().await;
-        let lease = lease::keep(&tools, plans.clone());
+        let lease = lease::spawn_tasks(&services, plans.clone());
         let plan = Arc::clone(&plans.borrow_and_update());
-        (turn, lease, Workers::begin(Arc::clone(&tools), &plan).await)
+        (turn, lease, Workers::start(Arc::clone(&services), &plan).await)
     };
-    let Some((turn, mut lease, mut crew)) = draining.run_until_cancelled(begins).await else { return };
-    let (strays, mut found) = mpsc::channel(1);
-    let sweeper = Sweeper::new(Arc::clone(&tools), plans.clone(), strays);
-    let nursery = Nursery::new(Arc::clone(&tools), plans.clone());
-    tell_version(&tools, host.node.clone(), plans.clone(), &context);
-    let mut others = accompany(&tools, host, (sweeper, nursery));
-    let reconciler = Reconciler { plans: plans.clone(), tools: Arc::clone(&tools) };
-    others.spawn(async move {
-        reconciler.tools.leaving.run_until_cancelled(Box::pin(reconciler.run_schedules())).await;
+    let Some((turn, mut lease, mut workers)) = draining.run_until_cancelled(startup).await else { return };
+    let (strays_tx, mut strays_rx) = mpsc::channel(1);
+    let sweeper = Sweeper::new(Arc::clone(&services), plans.clone(), strays_tx);
+    let template_builder = TemplateBuilder::new(Arc::clone(&services), plans.clone());
+    spawn_version_reporter(&services, host.node.clone(), plans.clone(), &context);
+    let mut tasks = spawn_background_tasks(&services, host, (sweeper, template_builder));
+    let reconciler = Reconciler { plans: plans.clone(), services: Arc::clone(&services) };
+    tasks.spawn(async move {
+        reconciler.services.shutdown.run_until_cancelled(Box::pin(reconciler.run_schedules())).await;
     });
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
-        crew.follow(&plan);
+        workers.apply_plan(&plan);
         tokio::select! {
             () = draining.cancelled() => break,
             Ok(()) = plans.changed() => {}
-            Some(ended) = crew.ended() => crew.dismiss(ended),
-            Some(strays) = found.recv() => crew.take_in(strays),
+            Some(ended) = workers.next_exit() => workers.remove_worker(ended),
+            Some(ids) = strays_rx.recv() => workers.adopt_strays(ids),
         }
     }
-    crew.leave().await;
-    let all = async { while others.join_next().await.is_some() {} };
-    if timeout(TOLD_WITHIN, all).await.is_err() {
-        others.shutdown().await;
+    workers.shutdown().await;
+    let join_tasks = async { while tasks.join_next().await.is_some() {} };
+    if timeout(SHUTDOWN_TIMEOUT, join_tasks).await.is_err() {
+        tasks.shutdown().await;
     }
-    // The next process has some seconds to write it.
+    // The lease stays valid for a few seconds, within which the next process must renew it.
     lease.shutdown().await;
-    // From now on, guests are the next process's.
+    // Hand the guests over to the next process.
     drop(turn);
 }
 
-/// Tells everybody by which records the machine works, from now on.
-fn tell_version(tools: &Tools, node: String, plans: watch::Receiver<Arc<Plan>>, context: &Context) {
-    let record = move |plan: &Arc<Plan>| MachineRecord {
+/// Spawns a task that reports the store version that this node has applied.
+fn spawn_version_reporter(
+    services: &NodeServices,
+    node: String,
+    plans: watch::Receiver<Arc<Plan>>,
+    context: &Context,
+) {
+    let record = move |plan: &Arc<Plan>| NodeRecord {
         node: node.clone(),
         version: plan.version,
-        ..MachineRecord::default()
+        ..NodeRecord::default()
     };
-    let (key, store) = (keys::machine(&tools.machine), tools.editor.store().clone());
-    let (takeover, draining) = (context.takeover.clone(), context.shutdown.draining());
-    let told = photon_records::report_status_as(key, (plans, record), PAUSE, store, takeover, draining);
-    context.tasks.spawn("machine", told);
+    let key = keys::node(&services.node);
+    let store = services.editor.store().clone();
+    let takeover = context.takeover.clone();
+    let draining = context.shutdown.draining();
+    let reporter = photon_records::report_status_as(
+        key,
+        (plans, record),
+        VERSION_REPORT_INTERVAL,
+        store,
+        takeover,
+        draining,
+    );
+    context.tasks.spawn("machine", reporter);
 }
 
-/// Starts whatever else is done as long as the machine's guests are this process's.
-fn accompany(tools: &Arc<Tools>, host: HostRecord, (sweeper, nursery): (Sweeper, Nursery)) -> JoinSet<()> {
-    let (mut others, own) = (JoinSet::new(), Arc::clone(tools));
-    others.spawn(async move { own.reports.write(&own.machine, own.editor.store(), &own.leaving).await });
-    let own = Arc::clone(tools);
-    others.spawn(async move {
-        let key = keys::host(&own.machine);
-        own.leaving.run_until_cancelled(reports::tell_host(&key, &host, own.editor.store())).await;
+/// Spawns the tasks that run for as long as this process manages the node's guests.
+fn spawn_background_tasks(
+    services: &Arc<NodeServices>,
+    host: HostRecord,
+    (sweeper, template_builder): (Sweeper, TemplateBuilder),
+) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    let shared = Arc::clone(services);
+    tasks.spawn(async move {
+        shared.reports.run_writer(&shared.node, shared.editor.store(), &shared.shutdown).await
     });
-    let leaving = tools.leaving.clone();
-    others.spawn(async move {
-        leaving.run_until_cancelled(sweeper.run()).await;
+    let shared = Arc::clone(services);
+    tasks.spawn(async move {
+        let key = keys::host(&shared.node);
+        shared.shutdown.run_until_cancelled(reports::publish_host(&key, &host, shared.editor.store())).await;
     });
-    let leaving = tools.leaving.clone();
-    others.spawn(async move {
-        leaving.run_until_cancelled(nursery.run()).await;
+    let shutdown = services.shutdown.clone();
+    tasks.spawn(async move {
+        shutdown.run_until_cancelled(sweeper.run()).await;
     });
-    let own = Arc::clone(tools);
-    others.spawn(async move {
-        own.leaving.run_until_cancelled(own.host_shutdown.poll()).await;
+    let shutdown = services.shutdown.clone();
+    tasks.spawn(async move {
+        shutdown.run_until_cancelled(template_builder.run()).await;
     });
-    let (leaving, rescuer) = (tools.leaving.clone(), FailoverController::new(Arc::clone(tools)));
-    others.spawn(async move {
-        leaving.run_until_cancelled(rescuer.run()).await;
+    let shared = Arc::clone(services);
+    tasks.spawn(async move {
+        shared.shutdown.run_until_cancelled(shared.host_shutdown.poll()).await;
     });
-    others
+    let shutdown = services.shutdown.clone();
+    let failover = FailoverController::new(Arc::clone(services));
+    tasks.spawn(async move {
+        shutdown.run_until_cancelled(failover.run()).await;
+    });
+    tasks
 }

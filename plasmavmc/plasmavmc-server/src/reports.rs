@@ -1,7 +1,8 @@
 //! Status reports of the node and its instances.
 //!
-//! It is written when it is new, and never waited for. What ends an operation is written at once, since people wait for that; how far
-//! something is, a moment later, with all that has come meanwhile. Only this machine writes these records, so there is nothing to compare.
+//! Changed statuses are written in the background. A status that completes an operation is written
+//! immediately, because clients wait for it. Progress updates are delayed briefly and batched. Only this node
+//! writes these records, so the writes are unconditional.
 
 mod host;
 
@@ -21,127 +22,129 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-pub(crate) use self::host::{capacity, tell_host};
+pub(crate) use self::host::{capacity, publish_host};
 use crate::metadata::{
     ServiceStore, keys,
-    records::{GuestRecord, GuestState, MachineRecord},
+    records::{GuestRecord, GuestState, NodeRecord},
 };
 
-/// How long news wait that nobody waits for.
-const GATHERING: Duration = Duration::from_millis(100);
-/// Most records that are written at once.
+/// How long non-urgent updates are collected before they are written.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
+/// Maximum number of records per commit.
 const RECORDS_MAX: usize = 500;
-/// After the store has not taken them.
-const RETRY: Duration = Duration::from_millis(500);
-/// Between two comparisons with the stored reports.
-const REREAD: Duration = Duration::from_secs(10);
+/// Delay before retrying after a store error.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval between comparisons with the stored reports.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What is to be written of instances; `None`: nothing is to be left.
-type News = BTreeMap<Uuid, Option<GuestRecord>>;
-/// What was written of them.
-type Written = BTreeMap<Uuid, GuestRecord>;
+/// The latest status of each instance. `None` means that its stored status must be deleted.
+type LatestStatuses = BTreeMap<Uuid, Option<GuestRecord>>;
+/// The statuses known to be in the store.
+type StoredStatuses = BTreeMap<Uuid, GuestRecord>;
 
-/// Where it is told what becomes of instances. Clones are of the same machine.
+/// Collects this node's instance statuses and writes them to the store. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reports(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
-    news: Mutex<News>,
-    /// There is something new.
-    some: Notify,
-    /// Somebody waits for what is new.
+    latest: Mutex<LatestStatuses>,
+    /// Notified of an update that can be batched.
+    changed: Notify,
+    /// Notified of an update that must be written immediately.
     urgent: Notify,
 }
 
 impl Reports {
-    /// An instance does so now. Since when, is found out when it is written.
-    pub(crate) fn tell(&self, instance: Uuid, guest: GuestRecord) {
-        let mut news = self.news();
-        let before = news.get(&instance).and_then(Option::as_ref);
-        if before == Some(&guest) {
+    /// Sets an instance's status. `since_unix_ms` is filled in when the status is written.
+    pub(crate) fn set_status(&self, instance: Uuid, guest: GuestRecord) {
+        let mut latest = self.latest();
+        let previous = latest.get(&instance).and_then(Option::as_ref);
+        if previous == Some(&guest) {
             return;
         }
-        let is_urgent = before.map_or(0, |before| before.generation) != guest.generation;
-        news.insert(instance, Some(guest));
-        let wakes = if is_urgent { &self.0.urgent } else { &self.0.some };
-        wakes.notify_one();
+        let is_urgent = previous.map_or(0, |previous| previous.generation) != guest.generation;
+        latest.insert(instance, Some(guest));
+        let notify = if is_urgent { &self.0.urgent } else { &self.0.changed };
+        notify.notify_one();
     }
 
-    /// So much is done of what is being done for an instance.
+    /// Updates the message and progress of an instance's current operation.
     pub(crate) fn progress(&self, instance: Uuid, reason: &str, percent: u8) {
-        let before = self.news().get(&instance).cloned().flatten();
-        if let Some(before) = before {
-            self.tell(instance, GuestRecord { reason: reason.to_owned(), percent, ..before });
+        let previous = self.latest().get(&instance).cloned().flatten();
+        if let Some(previous) = previous {
+            self.set_status(instance, GuestRecord { reason: reason.to_owned(), percent, ..previous });
         }
     }
 
-    /// How many instances do so, as was told last.
+    /// Returns the number of instances whose latest status is `state`.
     pub(crate) fn count(&self, state: GuestState) -> u64 {
-        self.news().values().flatten().map(|guest| u64::from(guest.state == state)).sum()
+        self.latest().values().flatten().map(|guest| u64::from(guest.state == state)).sum()
     }
 
-    /// There is nothing to say of an instance any more.
+    /// Queues the deletion of an instance's status.
     pub(crate) fn forget(&self, instance: Uuid) {
-        self.news().insert(instance, None);
-        self.0.some.notify_one();
+        self.latest().insert(instance, None);
+        self.0.changed.notify_one();
     }
 
-    /// Writes what is new, until the machine's guests are another process's. No write is broken off, or it could come after the other
-    /// one's.
-    pub(crate) async fn write(&self, machine: &str, store: &ServiceStore, leaving: &CancellationToken) {
-        leaving.run_until_cancelled(store.opened()).await;
-        while !leaving.is_cancelled() {
-            if let Err(error) = self.keep(machine, store, leaving).await {
+    /// Writes status changes until `shutdown` is cancelled. An in-flight write is never cancelled, because it
+    /// could then land after the next process's writes.
+    pub(crate) async fn run_writer(&self, node: &str, store: &ServiceStore, shutdown: &CancellationToken) {
+        shutdown.run_until_cancelled(store.opened()).await;
+        while !shutdown.is_cancelled() {
+            if let Err(error) = self.sync(node, store, shutdown).await {
                 tracing::warn!(error = %chain(&error), "could not report instance status yet");
-                leaving.run_until_cancelled(sleep(RETRY)).await;
+                shutdown.run_until_cancelled(sleep(RETRY_DELAY)).await;
             }
         }
     }
 
-    /// Begins with what is in the store: an earlier process has written it, or a write of which nobody knows the outcome.
-    async fn keep(
+    /// Writes changes until the next resync or shutdown. First reads the stored statuses, which may come from
+    /// an earlier process or from a write with an unknown outcome.
+    async fn sync(
         &self,
-        machine: &str,
+        node: &str,
         store: &ServiceStore,
-        leaving: &CancellationToken,
+        shutdown: &CancellationToken,
     ) -> Result<(), StoreError> {
-        let mut written = written(machine, store).await?;
-        let reread_at = Instant::now() + REREAD;
+        let mut stored = read_stored(node, store).await?;
+        let resync_at = Instant::now() + RESYNC_INTERVAL;
         loop {
-            let batch = batch(&self.news(), &written, unix_ms());
+            let batch = next_batch(&self.latest(), &stored, unix_ms());
             if !batch.is_empty() {
-                put(machine, &batch, store).await?;
-                note(&mut written, batch);
+                commit_batch(node, &batch, store).await?;
+                mark_stored(&mut stored, batch);
                 continue;
             }
-            self.news().retain(|id, guest| guest.is_some() || written.contains_key(id));
-            // The caller begins anew with what is stored: a restore may have brought old reports back.
-            if !matches!(leaving.run_until_cancelled(timeout_at(reread_at, self.wait())).await, Some(Ok(())))
-            {
+            self.latest().retain(|id, guest| guest.is_some() || stored.contains_key(id));
+            // Return periodically so that the stored statuses are read again: a restore of the store may have
+            // brought back old ones.
+            let next_change = timeout_at(resync_at, self.wait_for_change());
+            if !matches!(shutdown.run_until_cancelled(next_change).await, Some(Ok(()))) {
                 return Ok(());
             }
         }
     }
 
-    async fn wait(&self) {
-        let Shared { some, urgent, .. } = &*self.0;
+    async fn wait_for_change(&self) {
+        let Shared { changed, urgent, .. } = &*self.0;
         tokio::select! {
             () = urgent.notified() => {}
-            () = some.notified() => tokio::select! {
+            () = changed.notified() => tokio::select! {
                 () = urgent.notified() => {}
-                () = sleep(GATHERING) => {}
+                () = sleep(BATCH_DELAY) => {}
             }
         }
     }
 
-    fn news(&self) -> MutexGuard<'_, News> {
-        // No panic could leave half of a record there.
-        self.0.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn latest(&self) -> MutexGuard<'_, LatestStatuses> {
+        // Ignore poisoning: no panic can leave a record half updated.
+        self.0.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Machine for MachineRecord {
+impl Machine for NodeRecord {
     fn node(&self) -> &str {
         &self.node
     }
@@ -159,44 +162,50 @@ impl Machine for MachineRecord {
     }
 }
 
-/// What was written by this machine before, also by earlier processes.
-async fn written(machine: &str, store: &ServiceStore) -> Result<Written, StoreError> {
-    let (mut written, mut token) = (Written::new(), None);
+/// Reads this node's stored statuses, including those that earlier processes wrote.
+async fn read_stored(node: &str, store: &ServiceStore) -> Result<StoredStatuses, StoreError> {
+    let mut stored = StoredStatuses::new();
+    let mut token = None;
     loop {
-        let Page { records, next, .. } = store.scan(&keys::guests(machine), 0, token.as_ref()).await?;
-        let known = records.iter().filter_map(|found| {
-            // What this program cannot read is written anew.
-            Some((keys::id_of(&found.key)?, decode(&found.key, &found.value).ok()?))
+        let Page { records, next, .. } = store.scan(&keys::guests(node), 0, token.as_ref()).await?;
+        let decoded = records.iter().filter_map(|record| {
+            // Skip records that cannot be decoded, so that they are overwritten.
+            Some((keys::id_of(&record.key)?, decode(&record.key, &record.value).ok()?))
         });
-        written.extend(known);
+        stored.extend(decoded);
         token = next;
         if token.is_none() {
-            return Ok(written);
+            return Ok(stored);
         }
     }
 }
 
-/// What differs, with the times since when it is so.
-fn batch(news: &News, written: &Written, now_unix_ms: u64) -> Vec<(Uuid, Option<GuestRecord>)> {
-    let stamped = |(id, guest): (&Uuid, &Option<GuestRecord>)| {
-        let before = written.get(id);
+/// Returns the statuses that differ from the stored ones, each stamped with the time at which its state
+/// began.
+fn next_batch(
+    latest: &LatestStatuses,
+    stored: &StoredStatuses,
+    now_unix_ms: u64,
+) -> Vec<(Uuid, Option<GuestRecord>)> {
+    let stamp_if_changed = |(id, guest): (&Uuid, &Option<GuestRecord>)| {
+        let previous = stored.get(id);
         let guest = guest.clone().map(|guest| {
-            let same = before.filter(|before| before.state == guest.state);
-            let since_unix_ms = same.map_or(now_unix_ms, |before| before.since_unix_ms);
+            let same_state = previous.filter(|previous| previous.state == guest.state);
+            let since_unix_ms = same_state.map_or(now_unix_ms, |previous| previous.since_unix_ms);
             GuestRecord { since_unix_ms, ..guest }
         });
-        (guest.as_ref() != before).then_some((*id, guest))
+        (guest.as_ref() != previous).then_some((*id, guest))
     };
-    news.iter().filter_map(stamped).take(RECORDS_MAX).collect()
+    latest.iter().filter_map(stamp_if_changed).take(RECORDS_MAX).collect()
 }
 
-async fn put(
-    machine: &str,
+async fn commit_batch(
+    node: &str,
     batch: &[(Uuid, Option<GuestRecord>)],
     store: &ServiceStore,
 ) -> Result<(), StoreError> {
     let write = |(id, guest): &(Uuid, Option<GuestRecord>)| -> Result<Write, StoreError> {
-        let key = keys::guest(machine, *id);
+        let key = keys::guest(node, *id);
         Ok(match guest {
             Some(guest) => Write::Put { key, value: encode(guest)? },
             None => Write::Delete { key },
@@ -207,11 +216,11 @@ async fn put(
     Ok(())
 }
 
-fn note(written: &mut Written, batch: Vec<(Uuid, Option<GuestRecord>)>) {
+fn mark_stored(stored: &mut StoredStatuses, batch: Vec<(Uuid, Option<GuestRecord>)>) {
     for (id, guest) in batch {
         match guest {
-            Some(guest) => drop(written.insert(id, guest)),
-            None => drop(written.remove(&id)),
+            Some(guest) => drop(stored.insert(id, guest)),
+            None => drop(stored.remove(&id)),
         }
     }
 }

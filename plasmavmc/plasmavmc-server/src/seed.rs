@@ -1,6 +1,6 @@
 //! The seed disk for a guest's first boot: cloud-init's NoCloud data source.
 //!
-//! The disk is the same at every start, and cloud-init does its work once for each instance's id.
+//! The disk is identical at every start, and cloud-init applies it once per instance ID.
 
 mod network;
 mod text;
@@ -12,16 +12,16 @@ use fatfs::{FileSystem, FormatVolumeOptions, FsOptions, format_volume};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::{network::Network, text::yaml};
+use self::{network::Network, text::to_yaml};
 use crate::metadata::records::{FirstBootRecord, NicRecord};
 
-/// By which cloud-init finds the disk.
+/// The volume label that cloud-init searches for.
 const LABEL: [u8; 11] = *b"CIDATA     ";
-/// What the file system needs for itself.
+/// Space reserved for the FAT metadata.
 const TABLES_BYTES: usize = 64 << 10;
 const PAGE_BYTES: usize = 4 << 10;
 
-/// What a guest is told.
+/// The inputs of a guest's seed disk.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Seed<'a> {
     pub(crate) instance: Uuid,
@@ -29,7 +29,7 @@ pub(crate) struct Seed<'a> {
     pub(crate) nics: &'a [NicRecord],
 }
 
-/// `meta-data`
+/// The content of the `meta-data` file.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 struct Metadata<'a> {
@@ -39,39 +39,36 @@ struct Metadata<'a> {
 }
 
 impl Seed<'_> {
-    /// The disk: a FAT file system.
-    ///
-    /// # Errors
-    /// When what the user gave is not in Base64.
-    pub(crate) fn disk(&self) -> io::Result<Vec<u8>> {
+    /// Builds the disk image, a FAT file system. Fails if the user data is not valid Base64.
+    pub(crate) fn build_disk(&self) -> io::Result<Vec<u8>> {
         let files = self.files()?;
         let bytes: usize = files.iter().map(|(_, data)| data.len().next_multiple_of(PAGE_BYTES)).sum();
         let mut disk = Cursor::new(vec![0_u8; TABLES_BYTES + bytes]);
         format_volume(&mut disk, FormatVolumeOptions::new().volume_label(LABEL))?;
-        let system = FileSystem::new(&mut disk, FsOptions::new())?;
+        let file_system = FileSystem::new(&mut disk, FsOptions::new())?;
         for (name, data) in &files {
-            let mut file = system.root_dir().create_file(name)?;
+            let mut file = file_system.root_dir().create_file(name)?;
             file.write_all(data)?;
             file.flush()?;
         }
-        system.unmount()?;
+        file_system.unmount()?;
         Ok(disk.into_inner())
     }
 
-    /// All of them must be there, also empty ones.
+    /// Returns the NoCloud files. All of them must exist, even if empty.
     fn files(&self) -> io::Result<[(&'static str, Vec<u8>); 3]> {
-        let given = self.first_boot;
+        let first_boot = self.first_boot;
         let metadata = Metadata {
             instance_id: self.instance,
-            local_hostname: &given.host_name,
-            public_keys: given.keys.values().map(String::as_str).collect(),
+            local_hostname: &first_boot.host_name,
+            public_keys: first_boot.keys.values().map(String::as_str).collect(),
         };
-        let user_data = STANDARD.decode(&given.user_data);
+        let user_data = STANDARD.decode(&first_boot.user_data);
         let user_data = user_data.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
         Ok([
-            ("meta-data", yaml(&metadata)?),
+            ("meta-data", to_yaml(&metadata)?),
             ("user-data", user_data),
-            ("network-config", yaml(&Network::of(self.nics))?),
+            ("network-config", to_yaml(&Network::from_nics(self.nics))?),
         ])
     }
 }
@@ -83,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disk_has_what_was_given_as_it_was() {
+    fn disk_is_deterministic_and_preserves_inputs() {
         let user_data = "#!/bin/sh\necho 'ü'\0\r\n".repeat(3_000);
         let first_boot = FirstBootRecord {
             host_name: "web-1".to_owned(),
@@ -91,13 +88,13 @@ mod tests {
             user_data: STANDARD.encode(&user_data),
         };
         let seed = Seed { instance: Uuid::nil(), first_boot: &first_boot, nics: &[] };
-        let disk = seed.disk().unwrap();
-        assert_eq!(disk, seed.disk().unwrap());
-        let system = FileSystem::new(Cursor::new(disk), FsOptions::new()).unwrap();
-        assert_eq!(system.read_volume_label_from_root_dir().unwrap().as_deref(), Some("CIDATA"));
+        let disk = seed.build_disk().unwrap();
+        assert_eq!(disk, seed.build_disk().unwrap());
+        let file_system = FileSystem::new(Cursor::new(disk), FsOptions::new()).unwrap();
+        assert_eq!(file_system.read_volume_label_from_root_dir().unwrap().as_deref(), Some("CIDATA"));
         let read = |name| {
             let mut text = String::new();
-            system.root_dir().open_file(name).unwrap().read_to_string(&mut text).unwrap();
+            file_system.root_dir().open_file(name).unwrap().read_to_string(&mut text).unwrap();
             text
         };
         assert_eq!(read("user-data"), user_data);

@@ -1,13 +1,13 @@
-//! The server process: what is opened, what is started, and in which order.
+//! Server startup: validates the configuration, starts the components in order and registers the APIs.
 
 use std::{path::Path, sync::Arc};
 
 use metadata_store::ConfigIssue;
 use photon_projects::Projects;
-use photon_registry::{About, Verdicts};
+use photon_registry::{ServiceInfo, Verdicts};
 use photon_runtime::{
     ConfigError, Context, GrpcServer, OpenPort, OpenTls, Service, StartError, Started, Tls, TlsVersion,
-    config::{check_address, check_folder},
+    config::{check_address, check_writable_dir},
     feature_level::PROJECT_ISOLATION,
 };
 use plasmavmc_proto::{
@@ -32,12 +32,12 @@ use crate::{
     images::Images,
     metadata::{NAMESPACE, ServiceStore, backends},
     networks::Networks,
-    reconciler::{Parts, Reconciler},
+    reconciler::{Reconciler, ReconcilerDeps},
     status::Guests,
     system_storage,
 };
 
-/// They last for as long as somebody looks.
+/// Streaming RPCs that last as long as the client stays connected.
 const STREAMS: &[&str] = &[
     "/photon.plasmavmc.v1.Operations/WatchOperation",
     "/photon.plasmavmc.v1.Consoles/ReadConsole",
@@ -50,7 +50,8 @@ const STREAMS: &[&str] = &[
     "/photon.plasmavmc.v1.Transfers/MoveVolume",
 ];
 
-/// An image takes as long as it is large, and a program as long as it likes.
+/// Long-running RPCs that end by themselves. Their duration depends on the size of the data or on the guest's
+/// program.
 const FINISHING: &[&str] = &[
     "/photon.plasmavmc.v1.Images/ImportImage",
     "/photon.plasmavmc.v1.Consoles/RunProgram",
@@ -69,21 +70,21 @@ impl Service for PlasmaVmc {
 
     fn validate(config: &Config) -> Result<(), ConfigError> {
         config.check()?;
-        config.metadata.validate().map_err(of_metadata)
+        config.metadata.validate().map_err(metadata_config_error)
     }
 
-    fn examine(config: &Config, _own: Option<&Tls>) -> Result<Vec<String>, StartError> {
+    fn examine(config: &Config, _tls: Option<&Tls>) -> Result<Vec<String>, StartError> {
         if let Some(node) = &config.node {
-            node.machine()?;
+            node.node_name()?;
         }
         if let Some(ec2) = &config.ec2 {
             check_address("ec2.listen", ec2.listen)?;
         }
-        check_folder("data_dir", &config.data_dir)?;
-        if let Some(folder) = &config.metadata.data_dir {
-            check_folder("metadata.data_dir", folder)?;
+        check_writable_dir("data_dir", &config.data_dir)?;
+        if let Some(dir) = &config.metadata.data_dir {
+            check_writable_dir("metadata.data_dir", dir)?;
         }
-        config.metadata.examine().map_err(of_metadata)?;
+        config.metadata.examine().map_err(metadata_config_error)?;
         Ok(Vec::new())
     }
 
@@ -93,7 +94,7 @@ impl Service for PlasmaVmc {
 
     async fn start(config: Config, context: Context) -> Result<Started, StartError> {
         let port = match &config.ec2 {
-            Some(ec2) => Some(open_port(ec2, &context).await?),
+            Some(ec2) => Some(bind_ec2_port(ec2, &context).await?),
             None => None,
         };
         let api = start(&config, &context, &ServiceStore::default()).await?;
@@ -106,15 +107,15 @@ impl Service for PlasmaVmc {
     }
 }
 
-/// Opens the port of EC2's API.
-async fn open_port(config: &Ec2Config, context: &Context) -> Result<OpenPort, StartError> {
-    let usual = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
-    let tls = config.tls.unwrap_or(usual);
+/// Binds the EC2 API's port.
+async fn bind_ec2_port(config: &Ec2Config, context: &Context) -> Result<OpenPort, StartError> {
+    let default_tls = if context.tls.is_some() { OpenTls::Server } else { OpenTls::Off };
+    let tls = config.tls.unwrap_or(default_tls);
     let port = OpenPort::bind("ec2.listen", config.listen, tls, TlsVersion::V1_2, context).await?;
     port.with_tls_at("ec2.tls_listen", config.tls_listen, context).await
 }
 
-/// Starts everything over a store that is not open yet; returns what calls are answered from.
+/// Starts all components on a store that is not open yet, and returns the API handler.
 pub(crate) async fn start(
     config: &Config,
     context: &Context,
@@ -126,31 +127,36 @@ pub(crate) async fn start(
             .create_dir(config.node.is_some() || config.data_dir != Config::default().data_dir)
             .with_registry(&config.registry.endpoints);
     photon_projects::attach_guarded(guard, backends::open, store.clone(), context);
-    photon_registry::announce(&config.registry, About::control_api(PlasmaVmc::NAME, context), context)?;
+    photon_registry::announce(&config.registry, ServiceInfo::control_api(PlasmaVmc::NAME, context), context)?;
     let verdicts = Verdicts::follow(&config.registry, PlasmaVmc::NAME, context)?;
     let hosts = Hosts::follow(store, Arc::new(move |node: &str| verdicts.has(node)));
     let isolation = context.feature_gate(PROJECT_ISOLATION);
     let editor = Editor::new(store.clone(), hosts.clone()).with_gate(isolation.clone());
     let images = Images::new(config.images.as_ref(), &config.data_dir)?;
     if config.images.is_some() {
-        let (remains, stopping) = (api::clear(images.clone(), store.clone()), context.tasks.shutdown());
+        let cleanup = api::run_image_gc(images.clone(), store.clone());
+        let shutdown = context.tasks.shutdown();
         context.tasks.spawn("image remains", async move {
-            // It ends with the process.
-            let _stopped = stopping.run_until_cancelled(remains).await;
+            // The task runs until shutdown.
+            let _stopped = shutdown.run_until_cancelled(cleanup).await;
         });
     }
     system_storage::start(config, context)?;
     let networks = Networks::new(&config.networks, context)?;
     let reconciler = match &config.node {
         Some(node) => {
-            let (editor, images, networks) = (editor.clone(), images.clone(), networks.clone());
-            let parts = Parts { node, config, editor, images, networks, context };
-            Some(Reconciler::start(parts).await?)
+            let editor = editor.clone();
+            let images = images.clone();
+            let networks = networks.clone();
+            let deps = ReconcilerDeps { node, config, editor, images, networks, context };
+            Some(Reconciler::start(deps).await?)
         }
         None => None,
     };
-    let (guests, peers) = (Guests::follow(store, hosts), Peers::new(context));
-    let (errands, spot) = (DetachedTasks::new(context.tasks.clone()), InstanceLocation::new(config));
+    let guests = Guests::follow(store, hosts);
+    let peers = Peers::new(context);
+    let detached_tasks = DetachedTasks::new(context.tasks.clone());
+    let location = InstanceLocation::new(config);
     Ok(Api {
         editor,
         guests,
@@ -159,25 +165,25 @@ pub(crate) async fn start(
         networks,
         reconciler,
         peers,
-        errands,
-        spot,
+        detached: detached_tasks,
+        location,
         backups: Targets::new(store.clone(), config),
         concurrency: Concurrency::default(),
         isolation,
     })
 }
 
-/// What the process serves on its own port.
+/// Builds the gRPC server for the service's main port.
 pub(crate) fn serve(api: Api, config: &Config) -> Started {
     let projects = Arc::new(api.projects.clone());
-    Started::new(grpc(api, config.server.message_size_max())).tokens(projects)
+    Started::new(grpc_server(api, config.server.message_size_max())).tokens(projects)
 }
 
-fn of_metadata(issue: ConfigIssue) -> ConfigError {
+fn metadata_config_error(issue: ConfigIssue) -> ConfigError {
     ConfigError::invalid(format!("metadata.{}", issue.field), issue.found, issue.accepted)
 }
 
-fn grpc(api: Api, message_bytes_max: usize) -> GrpcServer {
+fn grpc_server(api: Api, message_bytes_max: usize) -> GrpcServer {
     let api = Arc::new(api);
     GrpcServer::new()
         .descriptors(FILE_DESCRIPTOR_SET)

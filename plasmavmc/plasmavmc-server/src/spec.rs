@@ -1,7 +1,8 @@
-//! Validates requests from every API and converts them to records. Pure.
+//! Validates requests from every API and converts them to records. This module does no I/O.
 //!
-//! Each function takes the record that there is, or none for a new one; what is not asked for stays as it is, or gets its default. What is
-//! not people's to say (ids, whose something is, where it is), and what is named and so has to be looked up, is filled in by [`crate::editor`].
+//! Update functions take the existing record and keep the fields that the request omits. New records get
+//! defaults instead. [`crate::editor`] fills in the server-assigned fields (IDs, owner, node) and the
+//! references that need a lookup by name.
 
 mod group;
 mod hardware;
@@ -23,118 +24,119 @@ use std::{
 use uuid::Uuid;
 
 pub(crate) use self::{
-    group::group,
-    hardware::hardware,
-    image::image,
-    instance::{DISKS_MAX, client_token, instance, new_instance, patience},
-    key_pair::key_pair,
-    limits::limits,
-    snapshot::snapshot,
-    template::{of_template, template},
-    volume::{disk, new_volume, volume},
+    group::new_group,
+    hardware::merge_hardware,
+    image::validate_image,
+    instance::{DISKS_MAX, new_instance, update_instance, validate_client_token, validate_shutdown_timeout},
+    key_pair::new_key_pair,
+    limits::parse_limits,
+    snapshot::new_snapshot,
+    template::{apply_template, new_template},
+    volume::{boot_disk_size, new_volume, update_volume},
 };
 
 pub(crate) const TEXT_BYTES_MAX: usize = 255;
-/// What a part of a name in DNS may have (RFC 1035 §2.3.4).
+/// The maximum length of a DNS label (RFC 1035 §2.3.4).
 pub(crate) const HOST_NAME_BYTES_MAX: usize = 63;
-/// As in EC2.
+/// The same limit as in EC2.
 const TAGS_MAX: usize = 50;
 
-/// A value that is never accepted.
+/// A request field whose value is invalid regardless of the current state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {found} is not accepted; accepted: {accepted}")]
-pub(crate) struct Invalid {
+pub(crate) struct InvalidField {
     field: String,
     found: String,
     accepted: String,
 }
 
-impl Invalid {
+impl InvalidField {
     pub(crate) fn new(field: &str, found: impl fmt::Display, accepted: impl Into<String>) -> Self {
         Self { field: field.to_owned(), found: found.to_string(), accepted: accepted.into() }
     }
 
-    /// The value was in one of several things of the same request.
-    pub(crate) fn within(self, list: &str, index: usize) -> Self {
+    /// Prefixes the field's name with `list[index].`.
+    pub(crate) fn in_list(self, list: &str, index: usize) -> Self {
         Self { field: format!("{list}[{index}].{}", self.field), ..self }
     }
 }
 
-/// A text as an error shows it: a long one by its length.
+/// Formats text for an error message: quoted, or only as a length if it is too long.
 pub(crate) fn quoted(text: &str) -> String {
     if text.len() > TEXT_BYTES_MAX { format!("a text of {} bytes", text.len()) } else { format!("{text:?}") }
 }
 
-/// What requests may name something by. One that reads as an id would never be found.
-fn name(wanted: &str) -> Result<String, Invalid> {
-    match Uuid::try_parse(wanted) {
-        Ok(_id) => Err(Invalid::new("name", quoted(wanted), "a name that does not look like an id")),
-        Err(_name) => text("name", wanted),
+/// Validates an optional resource name. A name that parses as an ID is rejected, because lookups would never
+/// find it.
+fn validate_name(value: &str) -> Result<String, InvalidField> {
+    match Uuid::try_parse(value) {
+        Ok(_id) => Err(InvalidField::new("name", quoted(value), "a name that does not look like an id")),
+        Err(_not_an_id) => validate_text("name", value),
     }
 }
 
-/// The same for what is found by its name.
-fn needed_name(wanted: &str) -> Result<String, Invalid> {
-    match wanted {
-        "" => Err(Invalid::new("name", "nothing", "a name")),
-        _ => name(wanted),
+/// Validates a resource name that must not be empty.
+fn validate_required_name(value: &str) -> Result<String, InvalidField> {
+    match value {
+        "" => Err(InvalidField::new("name", "nothing", "a name")),
+        _ => validate_name(value),
     }
 }
 
-/// What a host is called. Capitals mean the same as small letters there.
-pub(crate) fn host_name(wanted: &str) -> Result<String, Invalid> {
-    let is_known = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    let is_whole = (1..=HOST_NAME_BYTES_MAX).contains(&wanted.len())
-        && wanted.bytes().all(is_known)
-        && !wanted.starts_with('-')
-        && !wanted.ends_with('-');
-    if !is_whole {
+/// Validates a host name and converts it to lowercase, because host names are case-insensitive.
+pub(crate) fn validate_host_name(value: &str) -> Result<String, InvalidField> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_valid = (1..=HOST_NAME_BYTES_MAX).contains(&value.len())
+        && value.bytes().all(is_allowed)
+        && !value.starts_with('-')
+        && !value.ends_with('-');
+    if !is_valid {
         let accepted = format!("at most {HOST_NAME_BYTES_MAX} letters, digits and hyphens, such as web-1");
-        return Err(Invalid::new("name", quoted(wanted), accepted));
+        return Err(InvalidField::new("name", quoted(value), accepted));
     }
-    name(&wanted.to_ascii_lowercase())
+    validate_name(&value.to_ascii_lowercase())
 }
 
-pub(crate) fn text(field: &str, wanted: &str) -> Result<String, Invalid> {
-    text_within(field, wanted, TEXT_BYTES_MAX)
+pub(crate) fn validate_text(field: &str, value: &str) -> Result<String, InvalidField> {
+    validate_text_with_limit(field, value, TEXT_BYTES_MAX)
 }
 
-fn text_within(field: &str, wanted: &str, bytes_max: usize) -> Result<String, Invalid> {
-    if wanted.len() > bytes_max || wanted.contains(char::is_control) {
+fn validate_text_with_limit(field: &str, value: &str, bytes_max: usize) -> Result<String, InvalidField> {
+    if value.len() > bytes_max || value.contains(char::is_control) {
         let accepted = format!("at most {bytes_max} bytes, without control characters");
-        return Err(Invalid::new(field, quoted(wanted), accepted));
+        return Err(InvalidField::new(field, quoted(value), accepted));
     }
-    Ok(wanted.to_owned())
+    Ok(value.to_owned())
 }
 
-fn tags(wanted: &HashMap<String, String>) -> Result<BTreeMap<String, String>, Invalid> {
-    if wanted.len() > TAGS_MAX {
-        return Err(Invalid::new("tags", wanted.len(), format!("at most {TAGS_MAX}")));
+fn validate_tags(requested: &HashMap<String, String>) -> Result<BTreeMap<String, String>, InvalidField> {
+    if requested.len() > TAGS_MAX {
+        return Err(InvalidField::new("tags", requested.len(), format!("at most {TAGS_MAX}")));
     }
     let tag = |(key, value): (&String, &String)| match key.as_str() {
-        "" => Err(Invalid::new("tags", "one without a name", "names with their values")),
-        _ => Ok((text("tags", key)?, text("tags", value)?)),
+        "" => Err(InvalidField::new("tags", "one without a name", "names with their values")),
+        _ => Ok((validate_text("tags", key)?, validate_text("tags", value)?)),
     };
-    wanted.iter().map(tag).collect()
+    requested.iter().map(tag).collect()
 }
 
 pub(crate) fn in_range<T: PartialOrd + Copy + fmt::Display>(
     field: &str,
-    found: T,
+    value: T,
     accepted: RangeInclusive<T>,
-) -> Result<T, Invalid> {
-    match accepted.contains(&found) {
-        true => Ok(found),
-        false => Err(Invalid::new(field, found, format!("{} to {}", accepted.start(), accepted.end()))),
+) -> Result<T, InvalidField> {
+    match accepted.contains(&value) {
+        true => Ok(value),
+        false => Err(InvalidField::new(field, value, format!("{} to {}", accepted.start(), accepted.end()))),
     }
 }
 
-/// A list that is not longer than this.
-fn at_most<'a, T>(field: &str, found: &'a [T], most: usize) -> Result<&'a [T], Invalid> {
-    if found.len() <= most {
-        return Ok(found);
+/// Checks a list's maximum length.
+fn validate_len<'a, T>(field: &str, items: &'a [T], len_max: usize) -> Result<&'a [T], InvalidField> {
+    if items.len() <= len_max {
+        return Ok(items);
     }
-    Err(Invalid::new(field, format!("a list of {}", found.len()), format!("at most {most}")))
+    Err(InvalidField::new(field, format!("a list of {}", items.len()), format!("at most {len_max}")))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! An instance as people see it: what it does, and why. Pure but for [`Guests`].
+//! The instance status that users see: a state and the reason for it. Only [`Guests`] does I/O.
 //!
-//! A record says what is wanted of an instance, and its machine writes down what it makes of that. If the machine is away, what it has written last
-//! says nothing any more. What is to change takes time, and people watch it as an [`Operation`].
+//! An instance's record holds its desired state, and its node reports the actual state. While the node is
+//! down, its last report cannot be trusted. Changes are asynchronous, and clients follow them as an
+//! [`Operation`].
 
 mod guests;
 mod operation;
@@ -10,35 +11,35 @@ use plasmavmc_proto::v1::State;
 
 pub(crate) use self::{
     guests::{Guests, Observation},
-    operation::{Operation, Order, Outcome, Remedy},
+    operation::{CancelAction, Operation, Outcome, RequestedChange},
 };
 use crate::metadata::records::{GuestRecord, GuestState, InstanceRecord};
 
-/// What an instance does.
+/// An instance's status as shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct InstanceStatus {
     pub(crate) state: State,
-    /// Why, or what is being done; empty: there is nothing to say.
+    /// The reason for the state, or the current activity. May be empty.
     pub(crate) reason: String,
-    /// 0: nobody knows.
+    /// When the state began, or 0 if unknown.
     pub(crate) since_unix_ms: u64,
-    /// The generation that its machine has made real, or has given up.
+    /// The latest generation that the node has applied or given up on.
     pub(crate) generation: u64,
-    /// It has given it up.
+    /// Whether the node gave up on that generation.
     pub(crate) has_failed: bool,
-    /// How much is done of what is being done.
+    /// The progress of the current activity.
     pub(crate) percent: u8,
 }
 
 impl InstanceStatus {
-    /// By what its machine says of it, if it says anything, and if the machine is there.
-    pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_there: bool) -> Self {
-        let machine = &record.machine;
+    /// Derives the status from the node's report, if there is one, and from whether the node is up.
+    pub(crate) fn new(record: &InstanceRecord, guest: Option<GuestRecord>, is_node_up: bool) -> Self {
+        let node = &record.machine;
         let Some(GuestRecord { refusal, generation, state, reason, percent, since_unix_ms }) = guest else {
-            let reason = match (is_there, record.is_going) {
-                (true, _) => format!("waiting for node {machine} to begin"),
-                (false, false) => format!("node {machine} is down; it begins when it is back"),
-                (false, true) => undeleted(machine),
+            let reason = match (is_node_up, record.is_going) {
+                (true, _) => format!("waiting for node {node} to begin"),
+                (false, false) => format!("node {node} is down; it begins when it is back"),
+                (false, true) => blocked_deletion_reason(node),
             };
             let state = if record.is_going { State::Deleting } else { State::Preparing };
             let since_unix_ms = record.changed_unix_ms;
@@ -46,20 +47,23 @@ impl InstanceStatus {
         };
         let has_failed = state == GuestState::Failed || refusal.is_some();
         let reason = refusal.unwrap_or(reason);
-        let known = Self { state: shown(state), reason, since_unix_ms, generation, has_failed, percent };
-        match (record.is_going, is_there) {
-            (true, true) => Self { state: State::Deleting, ..known },
-            (true, false) => Self { state: State::Deleting, reason: undeleted(machine), ..known },
-            (false, true) => known,
+        let reported =
+            Self { state: api_state(state), reason, since_unix_ms, generation, has_failed, percent };
+        match (record.is_going, is_node_up) {
+            (true, true) => Self { state: State::Deleting, ..reported },
+            (true, false) => {
+                Self { state: State::Deleting, reason: blocked_deletion_reason(node), ..reported }
+            }
+            (false, true) => reported,
             (false, false) => {
-                let reason = format!("node {machine} is down; {}", last(state));
-                Self { state: State::Unknown, reason, since_unix_ms: 0, ..known }
+                let reason = format!("node {node} is down; {}", describe_last_state(state));
+                Self { state: State::Unknown, reason, since_unix_ms: 0, ..reported }
             }
         }
     }
 }
 
-fn shown(state: GuestState) -> State {
+fn api_state(state: GuestState) -> State {
     match state {
         GuestState::Preparing => State::Preparing,
         GuestState::Running => State::Running,
@@ -70,15 +74,15 @@ fn shown(state: GuestState) -> State {
     }
 }
 
-/// Why an instance is still being deleted whose machine is away, and what an operator can do about it.
-fn undeleted(machine: &str) -> String {
+/// Explains that a deletion is waiting for a node that is down, and what an operator can do.
+fn blocked_deletion_reason(node: &str) -> String {
     format!(
-        "node {machine} is down; it deletes the instance when it is back. If it is lost for good: photon vm machine remove {machine}"
+        "node {node} is down; it deletes the instance when it is back. If it is lost for good: photon vm machine remove {node}"
     )
 }
 
-/// What is known of an instance whose machine is away.
-fn last(state: GuestState) -> &'static str {
+/// Describes the last reported state of an instance whose node is down.
+fn describe_last_state(state: GuestState) -> &'static str {
     match state {
         GuestState::Preparing => "the instance was being prepared",
         GuestState::Running => "the instance was running",

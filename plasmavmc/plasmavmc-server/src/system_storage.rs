@@ -21,7 +21,7 @@ use crate::{Config, ImagesConfig};
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(8);
-/// A restart of LightningSTOR causes no warning.
+/// Shorter outages, such as a restart of LightningSTOR, cause no warning.
 const OUTAGE_GRACE: Duration = Duration::from_secs(30);
 const UPGRADE_FIX: &str = "photon node list, then start and upgrade every node";
 const CONDITION: &str = "image storage";

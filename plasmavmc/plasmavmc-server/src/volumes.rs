@@ -1,12 +1,14 @@
-//! Volumes: disks of instances, each a file on this machine's disk.
+//! Volumes: the disks of instances, each stored as a qcow2 file on this node.
 //!
-//! A volume goes on from the copy of an image that is beside it, and has what was written since. Which copy that is says a link beside the
-//! file, because the file itself may be written by the process of a guest. Names are relative, so that the data folder can be moved.
+//! A volume created from an image is an overlay on the locally cached image. A symlink next to the file names
+//! that backing image, because the guest's QEMU process can write the file's own header. Paths are relative,
+//! so that the data directory can be moved.
 //!
 //! # Invariants
-//! - A volume is there as a whole or not at all, and nobody replaces one that is there.
-//! - What is acknowledged outlives a power cut.
-//! - Whoever changes a file here has looked at its header before. A guest that runs has its disks to itself: QEMU's locks say so.
+//! - A volume is created atomically, and an existing volume is never replaced.
+//! - Acknowledged changes survive a power failure.
+//! - A file's header is validated before the file is modified. A running guest has exclusive access to its
+//!   disks, enforced by QEMU's locks.
 
 mod content;
 mod files;
@@ -25,49 +27,49 @@ use std::{
 use photon_runtime::WholeFile;
 use uuid::Uuid;
 
-use self::files::{change, create, is_qcow2, is_unknown, name, open, remove};
+use self::files::{create, is_qcow2, is_snapshot_not_found, modify, open, publish, remove_if_exists};
 pub(crate) use self::{
     content::{CHUNK_BYTES, StagedVolume},
     nbd::NbdDisk,
-    trash::Trashed,
+    trash::TrashEntry,
 };
 use crate::{
     hypervisor::{Disk, Format},
     images::{
-        Cached, Refusal,
-        files::{apart, private_folder},
+        CachedImage, InvalidImage,
+        files::{create_private_dir, run_blocking},
         tools::ToolError,
     },
 };
 
-/// The volumes of this machine. Clones are of the same.
+/// This node's volumes. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct Volumes {
     data_dir: PathBuf,
-    /// Who holds it gives a new file its name.
-    naming: Arc<Mutex<()>>,
+    /// Held while a file is moved to its final path.
+    rename_lock: Arc<Mutex<()>>,
 }
 
-/// Why a volume is not as it is wanted.
+/// An error from an operation on a volume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum VolumeError {
     #[error("the volume's file cannot be used")]
     Disk(#[from] io::Error),
-    /// Somebody has changed it who should not.
+    /// The qcow2 header was tampered with.
     #[error("the volume's header was modified unexpectedly")]
-    Header(#[from] Refusal),
+    Header(#[from] InvalidImage),
     #[error("the volume cannot be changed")]
     Tool(#[from] ToolError),
     #[error("the volume has no snapshot {0}")]
     NoSnapshot(Uuid),
-    /// It is gone, and the volume has nothing to go on from.
+    /// The volume's backing image is missing.
     #[error("the image that the volume was made of is not on this node any more")]
     NoImage,
 }
 
 impl VolumeError {
-    /// Whether it does not help to try again.
-    pub(crate) fn is_lasting(&self) -> bool {
+    /// Returns whether retrying is pointless.
+    pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Disk(_) | Self::Tool(_) => false,
             Self::Header(_) | Self::NoSnapshot(_) | Self::NoImage => true,
@@ -76,241 +78,230 @@ impl VolumeError {
 }
 
 impl Volumes {
-    /// Gets ready.
-    ///
-    /// # Errors
-    /// When there is no folder, and none can be made.
+    /// Creates the volume directory if it does not exist.
     pub(crate) fn new(data_dir: &Path) -> io::Result<Self> {
-        private_folder(&data_dir.join("volumes"))?;
-        Ok(Self { data_dir: data_dir.to_owned(), naming: Arc::default() })
+        create_private_dir(&data_dir.join("volumes"))?;
+        Ok(Self { data_dir: data_dir.to_owned(), rename_lock: Arc::default() })
     }
 
-    /// A volume, which is made if it is not there, and grows if it is too small. One that is there goes on from what it was made of, named
-    /// or not.
-    ///
-    /// # Errors
-    /// When it is not as it is wanted.
-    pub(crate) async fn ready(
+    /// Creates the volume if it is missing, and grows it if it is too small. An existing volume keeps its
+    /// backing image, whether or not `base` is given.
+    pub(crate) async fn ensure(
         &self,
         id: Uuid,
         size_bytes: u64,
-        base: Option<&Cached>,
+        base: Option<&CachedImage>,
     ) -> Result<Disk, VolumeError> {
         let path = self.path(id);
         if !path.try_exists()? {
-            let copy = base.and_then(|base| base.disk.as_deref());
-            self.make(id, size_bytes, copy.map(|copy| self.target(copy))).await?;
+            let image_path = base.and_then(|base| base.disk.as_deref());
+            self.create_volume(id, size_bytes, image_path.map(|image_path| self.link_target(image_path)))
+                .await?;
         }
         self.grow(id, size_bytes).await?;
-        Ok(Disk { id, path, format: Format::Qcow2, base: self.base(id)?, is_read_only: false })
+        Ok(Disk { id, path, format: Format::Qcow2, base: self.backing_image(id)?, is_read_only: false })
     }
 
-    /// A new volume with all that is in a file, which goes on from the same copy of an image.
-    ///
-    /// # Errors
-    /// There is none then.
-    pub(crate) async fn fill(&self, id: Uuid, content: File, base: &Cached) -> Result<(), VolumeError> {
-        let (path, link, naming) = (self.path(id), self.link(id), Arc::clone(&self.naming));
-        let target = base.disk.as_deref().map(|copy| self.target(copy));
-        let copied = apart(move || {
-            let whole = WholeFile::create(&path)?;
-            io::copy(&mut &content, &mut whole.file()?)?;
-            let _alone = naming.lock().unwrap_or_else(PoisonError::into_inner);
-            name(whole, &path, &link, target.as_deref())
+    /// Atomically creates a volume by copying `content`, a qcow2 file that is backed by `base`.
+    pub(crate) async fn create_from_file(
+        &self,
+        id: Uuid,
+        content: File,
+        base: &CachedImage,
+    ) -> Result<(), VolumeError> {
+        let path = self.path(id);
+        let link = self.link_path(id);
+        let rename_lock = Arc::clone(&self.rename_lock);
+        let target = base.disk.as_deref().map(|image_path| self.link_target(image_path));
+        let task = run_blocking(move || {
+            let new_file = WholeFile::create(&path)?;
+            io::copy(&mut &content, &mut new_file.file()?)?;
+            let _guard = rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            publish(new_file, &path, &link, target.as_deref())
         });
-        Ok(copied.await?)
+        Ok(task.await?)
     }
 
-    /// A disk that is no volume, but goes on from the copy of an image as they do.
-    ///
-    /// # Errors
-    /// There is none then.
-    pub(crate) async fn layer(
+    /// Atomically creates an overlay on `base` at `path`. The overlay is not tracked as a volume.
+    pub(crate) async fn create_overlay(
         &self,
         path: PathBuf,
         size_bytes: u64,
-        base: &Cached,
+        base: &CachedImage,
     ) -> Result<Disk, VolumeError> {
-        let copy = base.disk.as_deref().ok_or(VolumeError::NoImage)?;
-        let (named, format) = if is_qcow2(copy)? { ("qcow2", Format::Qcow2) } else { ("raw", Format::Raw) };
-        let whole = create(&path, size_bytes, Some((&*self.target(copy).to_string_lossy(), named))).await?;
-        apart(move || whole.finish()).await?;
-        let (id, base) = (Uuid::now_v7(), Some((copy.to_owned(), format)));
+        let image_path = base.disk.as_deref().ok_or(VolumeError::NoImage)?;
+        let (format_name, format) =
+            if is_qcow2(image_path)? { ("qcow2", Format::Qcow2) } else { ("raw", Format::Raw) };
+        let target = self.link_target(image_path);
+        let backing_name = target.to_string_lossy();
+        let new_file = create(&path, size_bytes, Some((&*backing_name, format_name))).await?;
+        run_blocking(move || new_file.finish()).await?;
+        let id = Uuid::now_v7();
+        let base = Some((image_path.to_owned(), format));
         Ok(Disk { id, path, format: Format::Qcow2, base, is_read_only: false })
     }
 
-    /// Whether there is anything of a volume.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) fn has(&self, id: Uuid) -> io::Result<bool> {
+    /// Returns whether the volume's file exists.
+    pub(crate) fn exists(&self, id: Uuid) -> io::Result<bool> {
         self.path(id).try_exists()
     }
 
-    /// Gives a volume more room, if it has less.
-    ///
-    /// # Errors
-    /// Then it is as large as it was.
+    /// Grows a volume to `bytes` if it is smaller. On failure, its size is unchanged.
     pub(crate) async fn grow(&self, id: Uuid, bytes: u64) -> Result<(), VolumeError> {
         let (file, header) = open(self.path(id)).await?;
         if header.disk_bytes >= bytes {
             return Ok(());
         }
-        change(file, &["resize", "-q"], Some(&bytes.to_string())).await
+        modify(file, &["resize", "-q"], Some(&bytes.to_string())).await
     }
 
-    /// Takes a volume back to what it was at a snapshot. It stays as large as it is.
-    ///
-    /// # Errors
-    /// Then it is as it was.
+    /// Reverts a volume's content to a snapshot, keeping its current size.
     pub(crate) async fn restore(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
         let (file, header) = open(self.path(id)).await?;
-        match change(file, &["snapshot", "-q", "-a", &snapshot.to_string()], None).await {
-            Err(error) if is_unknown(&error) => Err(VolumeError::NoSnapshot(snapshot)),
+        match modify(file, &["snapshot", "-q", "-a", &snapshot.to_string()], None).await {
+            Err(error) if is_snapshot_not_found(&error) => Err(VolumeError::NoSnapshot(snapshot)),
             Err(error) => Err(error),
             Ok(()) => self.grow(id, header.disk_bytes).await,
         }
     }
 
-    /// How large a volume is for its guest.
+    /// Returns a volume's virtual size.
     pub(crate) async fn size_bytes(&self, id: Uuid) -> Result<u64, VolumeError> {
-        Ok(open(self.path(id)).await?.1.disk_bytes)
+        let (_file, header) = open(self.path(id)).await?;
+        Ok(header.disk_bytes)
     }
 
-    /// Whether a volume has a snapshot. A guest may be using it.
+    /// Returns whether a volume contains a snapshot. Works while a guest is using the volume.
     pub(crate) async fn has_snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<bool, VolumeError> {
-        if !self.has(id)? {
+        if !self.exists(id)? {
             return Ok(false);
         }
-        Ok(files::snapshots(&open(self.path(id)).await?.0).await?.contains(&snapshot.to_string()))
+        let (file, _header) = open(self.path(id)).await?;
+        let table = files::snapshot_table(&file).await?;
+        Ok(table.contains(&snapshot.to_string()))
     }
 
-    /// Keeps how a volume is now, under the snapshot's id.
-    ///
-    /// # Errors
-    /// There is no such snapshot then.
+    /// Creates an internal snapshot named after the ID `snapshot`.
     pub(crate) async fn snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
         let (file, _header) = open(self.path(id)).await?;
-        change(file, &["snapshot", "-q", "-c", &snapshot.to_string()], None).await
+        modify(file, &["snapshot", "-q", "-c", &snapshot.to_string()], None).await
     }
 
-    /// Forgets a snapshot, if there is one, or a volume at all.
-    ///
-    /// # Errors
-    /// It may be there still.
+    /// Deletes a snapshot. Succeeds if the snapshot or the volume does not exist.
     pub(crate) async fn delete_snapshot(&self, id: Uuid, snapshot: Uuid) -> Result<(), VolumeError> {
         let path = self.path(id);
         if !path.try_exists()? {
             return Ok(());
         }
         let (file, _) = open(path).await?;
-        match change(file, &["snapshot", "-q", "-d", &snapshot.to_string()], None).await {
-            Err(error) if is_unknown(&error) => Ok(()),
-            done => done,
+        match modify(file, &["snapshot", "-q", "-d", &snapshot.to_string()], None).await {
+            Err(error) if is_snapshot_not_found(&error) => Ok(()),
+            result => result,
         }
     }
 
-    /// Deletes a volume, if there is one.
-    ///
-    /// # Errors
-    /// It may be there still.
+    /// Deletes a volume and its associated files. Succeeds if it does not exist.
     pub(crate) async fn delete(&self, id: Uuid) -> Result<(), VolumeError> {
-        let (path, link, note, folder) = (self.path(id), self.link(id), self.note(id), self.folder());
-        let copied = self.copy_note(id);
-        let deleted = apart(move || {
-            remove(&path)?;
-            remove(&link)?;
-            remove(&note)?;
-            remove(&copied)?;
-            File::open(folder)?.sync_all()
+        let path = self.path(id);
+        let link = self.link_path(id);
+        let creation_marker = self.creation_marker(id);
+        let dir = self.dir();
+        let replica_marker = self.replica_marker(id);
+        let task = run_blocking(move || {
+            remove_if_exists(&path)?;
+            remove_if_exists(&link)?;
+            remove_if_exists(&creation_marker)?;
+            remove_if_exists(&replica_marker)?;
+            File::open(dir)?.sync_all()
         });
-        deleted.await?;
+        task.await?;
         Ok(self.remove_unused_tpm(id)?)
     }
 
-    /// All that there are.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) async fn present(&self) -> io::Result<BTreeSet<Uuid>> {
-        let folder = self.folder();
-        apart(move || {
-            let mut present = BTreeSet::new();
-            for entry in fs::read_dir(folder)? {
+    /// Returns the IDs of all volumes that have a file on this node.
+    pub(crate) async fn list(&self) -> io::Result<BTreeSet<Uuid>> {
+        let dir = self.dir();
+        run_blocking(move || {
+            let mut ids = BTreeSet::new();
+            for entry in fs::read_dir(dir)? {
                 let name = entry?.file_name();
                 let id = name.to_str().and_then(|name| name.strip_suffix(".qcow2")?.parse::<Uuid>().ok());
-                present.extend(id);
+                ids.extend(id);
             }
-            Ok(present)
+            Ok(ids)
         })
         .await
     }
 
-    /// Makes a volume that goes on from what a link to `target` leads to.
-    async fn make(&self, id: Uuid, size_bytes: u64, target: Option<PathBuf>) -> Result<(), VolumeError> {
+    /// Creates a volume, backed by the image at the link target `target` if one is given.
+    async fn create_volume(
+        &self,
+        id: Uuid,
+        size_bytes: u64,
+        target: Option<PathBuf>,
+    ) -> Result<(), VolumeError> {
         let path = self.path(id);
-        let whole = match &target {
+        let new_file = match &target {
             Some(target) => {
-                let format = if is_qcow2(&self.copy(target))? { "qcow2" } else { "raw" };
+                let format = if is_qcow2(&self.resolve_link_target(target))? { "qcow2" } else { "raw" };
                 let name = target.to_string_lossy();
                 create(&path, size_bytes, Some((&*name, format))).await?
             }
             None => create(&path, size_bytes, None).await?,
         };
-        let (link, naming) = (self.link(id), Arc::clone(&self.naming));
-        let named = apart(move || {
-            let _alone = naming.lock().unwrap_or_else(PoisonError::into_inner);
-            name(whole, &path, &link, target.as_deref())
+        let link = self.link_path(id);
+        let rename_lock = Arc::clone(&self.rename_lock);
+        let task = run_blocking(move || {
+            let _guard = rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            publish(new_file, &path, &link, target.as_deref())
         });
-        Ok(named.await?)
+        Ok(task.await?)
     }
 
-    /// What a volume goes on from.
-    fn base(&self, id: Uuid) -> Result<Option<(PathBuf, Format)>, VolumeError> {
-        let copy = match fs::read_link(self.link(id)) {
+    /// Returns the path and format of a volume's backing image.
+    fn backing_image(&self, id: Uuid) -> Result<Option<(PathBuf, Format)>, VolumeError> {
+        let image_path = match fs::read_link(self.link_path(id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            target => self.copy(&target?),
+            target => self.resolve_link_target(&target?),
         };
-        match is_qcow2(&copy) {
+        match is_qcow2(&image_path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Err(VolumeError::NoImage),
-            is_qcow2 => Ok(Some((copy, if is_qcow2? { Format::Qcow2 } else { Format::Raw }))),
+            is_qcow2 => Ok(Some((image_path, if is_qcow2? { Format::Qcow2 } else { Format::Raw }))),
         }
     }
 
-    /// How a volume calls a copy: both are below the data folder.
-    fn target(&self, copy: &Path) -> PathBuf {
-        let inside = copy.strip_prefix(&self.data_dir);
-        inside.map_or_else(|_outside| copy.to_owned(), |inside| Path::new("..").join(inside))
+    /// Converts a cached image's path to a link target, which is relative if the image is inside the data
+    /// directory.
+    fn link_target(&self, image_path: &Path) -> PathBuf {
+        let relative = image_path.strip_prefix(&self.data_dir);
+        relative.map_or_else(|_outside| image_path.to_owned(), |relative| Path::new("..").join(relative))
     }
 
-    /// The copy that a volume calls so.
-    fn copy(&self, target: &Path) -> PathBuf {
+    /// Converts a link target back to the cached image's path.
+    fn resolve_link_target(&self, target: &Path) -> PathBuf {
         self.data_dir.join(target.strip_prefix("..").unwrap_or(target))
     }
 
-    fn folder(&self) -> PathBuf {
+    fn dir(&self) -> PathBuf {
         self.data_dir.join("volumes")
     }
 
     fn path(&self, id: Uuid) -> PathBuf {
-        self.folder().join(format!("{id}.qcow2"))
+        self.dir().join(format!("{id}.qcow2"))
     }
 
-    fn link(&self, id: Uuid) -> PathBuf {
-        self.folder().join(format!("{id}.base"))
+    fn link_path(&self, id: Uuid) -> PathBuf {
+        self.dir().join(format!("{id}.base"))
     }
 }
 
-/// The copies of images that the volumes of a machine go on from.
-///
-/// # Errors
-/// What the disk says.
-pub(crate) fn bases(data_dir: &Path) -> io::Result<BTreeSet<Uuid>> {
-    let under = |folder| match files::bases(&data_dir.join(folder)) {
+/// Returns the IDs of the images that back this node's volumes, including those in the trash.
+pub(crate) fn backing_image_ids(data_dir: &Path) -> io::Result<BTreeSet<Uuid>> {
+    let ids_in = |dir| match files::backing_image_ids(&data_dir.join(dir)) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
-        bases => bases,
+        result => result,
     };
-    Ok(&under("volumes")? | &under("volumes/trash")?)
+    Ok(&ids_in("volumes")? | &ids_in("volumes/trash")?)
 }
 
 #[cfg(test)]

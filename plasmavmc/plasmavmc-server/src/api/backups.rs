@@ -1,10 +1,10 @@
-//! Backups that exist, their schedules, and their targets.
+//! API handlers for backups, their schedules and their targets.
 
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{self, backups_server::Backups};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     backups::{LOCAL, Manifest},
     editor::ScheduleBackups,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Api {
-    /// Where the backups are that a caller may know of: in one project's folder, or anywhere.
+    /// Returns the key prefix of the backups that the caller may see: one project's, or empty for all.
     async fn backup_scope(&self, caller: &Caller, project: &str) -> Result<String, Status> {
         Ok(self.projects.scope(caller, project).await?.map(|id| id + "/").unwrap_or_default())
     }
@@ -26,22 +26,19 @@ impl Api {
         if request.backup.is_empty() {
             return Ok(None);
         }
-        let manifest = self
-            .backups
-            .open(&request.backup_target)
-            .await?
-            .find(&self.backup_scope(caller, "").await?, &request.backup)
-            .await?;
-        for (wanted, saved) in
+        let repository = self.backups.open(&request.backup_target).await?;
+        let scope = self.backup_scope(caller, "").await?;
+        let manifest = repository.find(&scope, &request.backup).await?;
+        for (requested, saved) in
             [(&mut request.cpus, manifest.cpus), (&mut request.memory_mib, manifest.memory_mib)]
         {
-            *wanted = if *wanted == 0 { saved } else { *wanted };
+            *requested = if *requested == 0 { saved } else { *requested };
         }
         Ok(Some(manifest))
     }
 }
 
-fn shown(manifest: Manifest) -> v1::Backup {
+fn backup_to_proto(manifest: Manifest) -> v1::Backup {
     v1::Backup {
         id: manifest.id.to_string(),
         project_id: manifest.project,
@@ -50,7 +47,7 @@ fn shown(manifest: Manifest) -> v1::Backup {
         size_bytes: manifest.disks.iter().map(|disk| disk.size_bytes).sum(),
         transferred_bytes: manifest.transferred_bytes,
         is_scheduled: manifest.is_scheduled,
-        created_unix_ms: wire::signed(manifest.created_unix_ms),
+        created_unix_ms: wire::to_i64(manifest.created_unix_ms),
     }
 }
 
@@ -62,19 +59,19 @@ impl Backups for Api {
     ) -> Result<Response<v1::ListBackupsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let v1::ListBackupsRequest { project, target, instance, backup } = request.into_inner();
-        let (scope, repository) =
-            (self.backup_scope(&caller, &project).await?, self.backups.open(&target).await?);
-        let found = if backup.is_empty() {
+        let scope = self.backup_scope(&caller, &project).await?;
+        let repository = self.backups.open(&target).await?;
+        let manifests = if backup.is_empty() {
             repository.manifests(&scope).await?
         } else {
             vec![repository.find(&scope, &backup).await?]
         };
-        let is_wanted = |backup: &v1::Backup| {
+        let matches_instance = |backup: &v1::Backup| {
             instance.is_empty()
                 || [&backup.instance_id, &backup.instance_name].contains(&&instance.to_ascii_lowercase())
         };
         Ok(Response::new(v1::ListBackupsResponse {
-            backups: found.into_iter().map(shown).filter(is_wanted).collect(),
+            backups: manifests.into_iter().map(backup_to_proto).filter(matches_instance).collect(),
         }))
     }
 
@@ -84,14 +81,14 @@ impl Backups for Api {
     ) -> Result<Response<v1::DeleteBackupResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let v1::DeleteBackupRequest { project, target, backup } = request.into_inner();
-        let (scope, repository) =
-            (self.backup_scope(&caller, &project).await?, self.backups.open(&target).await?);
+        let scope = self.backup_scope(&caller, &project).await?;
+        let repository = self.backups.open(&target).await?;
         let manifest = repository.find(&scope, &backup).await?;
         let deletion = async move {
             repository.delete(&manifest.key()).await?;
             repository.prune(&manifest.project, manifest.instance).await
         };
-        self.errands.run("backup deletion", Box::pin(deletion)).await?;
+        self.detached.run("backup deletion", Box::pin(deletion)).await?;
         Ok(Response::new(v1::DeleteBackupResponse {}))
     }
 
@@ -101,11 +98,11 @@ impl Backups for Api {
     ) -> Result<Response<v1::ScheduleBackupsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let v1::ScheduleBackupsRequest { project, instance, schedule } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Instance, &instance).await?;
         if let Some(schedule) = &schedule {
             self.backups.open(&schedule.target).await?;
         }
-        self.editor.edit(&project, &caller.author(), &ScheduleBackups { id, wanted: schedule }).await?;
+        self.editor.edit(&project, &caller.author(), &ScheduleBackups { id, schedule }).await?;
         Ok(Response::new(v1::ScheduleBackupsResponse {}))
     }
 
@@ -134,7 +131,7 @@ impl Backups for Api {
         request: Request<v1::ListBackupTargetsRequest>,
     ) -> Result<Response<v1::ListBackupTargetsResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let shown = |(name, record)| {
+        let target_to_proto = |(name, record)| {
             let TargetRecord { endpoint, region, bucket, prefix, access_key, .. } =
                 if caller.sees_all() { record } else { TargetRecord::default() };
             v1::BackupTarget {
@@ -149,7 +146,7 @@ impl Backups for Api {
         };
         let targets =
             [(LOCAL.to_owned(), TargetRecord::default())].into_iter().chain(self.backups.all().await?);
-        Ok(Response::new(v1::ListBackupTargetsResponse { targets: targets.map(shown).collect() }))
+        Ok(Response::new(v1::ListBackupTargetsResponse { targets: targets.map(target_to_proto).collect() }))
     }
 
     async fn delete_backup_target(

@@ -1,4 +1,4 @@
-//! Serial consoles of instances, and programs in them. Both are at the machine of the instance; whichever process is called, that one's answers.
+//! API handlers for consoles and for running programs in a guest. Calls are forwarded to the instance's node.
 
 use std::{future::ready, io, time::Duration};
 
@@ -21,31 +21,32 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     Api, Caller,
     concurrency::CallKind,
-    peers::{PeerCredentials, Seat},
+    peers::{PeerCredentials, Route},
 };
 use crate::{
     editor::{EditError, Stored},
-    hypervisor::{Console, Guest, Outcome, Program},
+    hypervisor::{Console, Guest, Program, ProgramOutput},
     metadata::{keys::Kind, records::InstanceRecord},
-    spec::Invalid,
+    spec::InvalidField,
 };
 
-/// What somebody sees first who opens a console: about a screen.
-const SHOWN_BYTES: u64 = 2 << 10;
+/// The history replayed when a console is opened: about one screen.
+const SCROLLBACK_BYTES: u64 = 2 << 10;
 const TIMEOUT_S: u32 = 60;
 const TIMEOUT_S_MAX: u32 = 3_600;
 
 impl Api {
-    /// Where the guest of an instance is.
-    async fn seat(
+    /// Returns the local guest, or a connection to the node that runs it.
+    async fn locate_guest(
         &self,
         stored: &Stored<InstanceRecord>,
-        papers: PeerCredentials,
-    ) -> Result<Seat<Guest>, Status> {
-        let off = || Status::failed_precondition(format!("instance {} is not running", stored.record.name));
-        match self.node(&stored.record.machine, papers).await? {
-            Seat::Here(reconciler) => reconciler.guest(stored.id).map(Seat::Here).ok_or_else(off),
-            Seat::There(peer) => Ok(Seat::There(peer)),
+        credentials: PeerCredentials,
+    ) -> Result<Route<Guest>, Status> {
+        let not_running =
+            || Status::failed_precondition(format!("instance {} is not running", stored.record.name));
+        match self.route_to_node(&stored.record.machine, credentials).await? {
+            Route::Local(reconciler) => reconciler.guest(stored.id).map(Route::Local).ok_or_else(not_running),
+            Route::Remote(peer) => Ok(Route::Remote(peer)),
         }
     }
 
@@ -55,28 +56,29 @@ impl Api {
         request: Request<Streaming<OpenConsoleRequest>>,
         is_screen: bool,
     ) -> Result<Response<Output>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
-        let mut typed = request.into_inner();
-        let first = typed.message().await?.unwrap_or_default();
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
+        let mut input = request.into_inner();
+        let first = input.message().await?.unwrap_or_default();
         let stored = self.get(&caller, &first.project, (Kind::Instance, &first.instance)).await?;
-        let shown = match self.seat(&stored, papers).await? {
-            Seat::Here(guest) if is_screen => relay(guest.screen().await?, typed),
-            Seat::Here(guest) => talk(guest.console(), first.data, typed),
-            Seat::There(mut peer) => {
+        let output = match self.locate_guest(&stored, credentials).await? {
+            Route::Local(guest) if is_screen => relay(guest.screen().await?, input),
+            Route::Local(guest) => serial_session(guest.console(), first.data, input),
+            Route::Remote(mut peer) => {
                 let first =
                     OpenConsoleRequest { project: stored.project, instance: stored.id.to_string(), ..first };
-                // If the caller is gone, so is the call that goes on from here.
-                let request =
-                    peer.request(stream::iter([first]).chain(typed.filter_map(|typed| ready(typed.ok()))));
-                let answered = if is_screen {
+                // The forwarded call ends when the caller disconnects.
+                let remaining_input = input.filter_map(|message| ready(message.ok()));
+                let request = peer.request(stream::iter([first]).chain(remaining_input));
+                let response = if is_screen {
                     peer.consoles.open_screen(request).await
                 } else {
                     peer.consoles.open_console(request).await
                 };
-                answered.map_err(|status| peer.refusal(&status))?.into_inner().boxed()
+                response.map_err(|status| peer.map_error(&status))?.into_inner().boxed()
             }
         };
-        Ok(Response::new(shown))
+        Ok(Response::new(output))
     }
 }
 
@@ -107,22 +109,26 @@ impl Consoles for Api {
         &self,
         request: Request<ReadConsoleRequest>,
     ) -> Result<Response<Self::ReadConsoleStream>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Read)?);
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Read)?;
         let ReadConsoleRequest { project, instance, last_bytes, follows } = request.into_inner();
         let stored = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
-        let written = match self.seat(&stored, papers).await? {
-            Seat::Here(guest) => {
-                let shown = |data| ReadConsoleResponse { data };
-                written(&guest.console(), last_bytes, follows).map(move |data| data.map(shown)).boxed()
+        let output = match self.locate_guest(&stored, credentials).await? {
+            Route::Local(guest) => {
+                let to_response = |data| ReadConsoleResponse { data };
+                console_output(&guest.console(), last_bytes, follows)
+                    .map(move |data| data.map(to_response))
+                    .boxed()
             }
-            Seat::There(mut peer) => {
-                let (project, instance) = (stored.project, stored.id.to_string());
+            Route::Remote(mut peer) => {
+                let project = stored.project;
+                let instance = stored.id.to_string();
                 let request = peer.request(ReadConsoleRequest { project, instance, last_bytes, follows });
-                let answered = peer.consoles.read_console(request).await;
-                answered.map_err(|status| peer.refusal(&status))?.into_inner().boxed()
+                let response = peer.consoles.read_console(request).await;
+                response.map_err(|status| peer.map_error(&status))?.into_inner().boxed()
             }
         };
-        Ok(Response::new(written))
+        Ok(Response::new(output))
     }
 
     async fn open_console(
@@ -143,85 +149,91 @@ impl Consoles for Api {
         &self,
         request: Request<RunProgramRequest>,
     ) -> Result<Response<RunProgramResponse>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
         let stored = self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
-        let program = program(&request).map_err(EditError::from)?;
+        let program = parse_program(&request).map_err(EditError::from)?;
         let _permit = self.concurrency.admit(CallKind::Exec, &stored.project)?;
-        match self.seat(&stored, papers).await? {
-            Seat::Here(guest) => {
-                let Outcome { exit_code, output, error_output, is_cut } =
+        match self.locate_guest(&stored, credentials).await? {
+            Route::Local(guest) => {
+                let ProgramOutput { exit_code, output, error_output, is_truncated: is_cut } =
                     guest.run(&program).await.map_err(Status::from)?;
-                let (output, error_output) = (output.into(), error_output.into());
+                let output = output.into();
+                let error_output = error_output.into();
                 Ok(Response::new(RunProgramResponse { exit_code, output, error_output, is_cut }))
             }
-            Seat::There(mut peer) => {
-                let (project, instance) = (stored.project, stored.id.to_string());
+            Route::Remote(mut peer) => {
+                let project = stored.project;
+                let instance = stored.id.to_string();
                 let request = peer.request(RunProgramRequest { project, instance, ..request });
-                peer.consoles.run_program(request).await.map_err(|status| peer.refusal(&status))
+                peer.consoles.run_program(request).await.map_err(|status| peer.map_error(&status))
             }
         }
     }
 }
 
-fn program(request: &RunProgramRequest) -> Result<Program, Invalid> {
+fn parse_program(request: &RunProgramRequest) -> Result<Program, InvalidField> {
     let RunProgramRequest { words, input, timeout_s, .. } = request;
     if words.first().is_none_or(String::is_empty) {
-        return Err(Invalid::new("words", "nothing", "a program with its arguments, such as /bin/uname -a"));
+        return Err(InvalidField::new(
+            "words",
+            "nothing",
+            "a program with its arguments, such as /bin/uname -a",
+        ));
     }
     let timeout_s = if *timeout_s == 0 { TIMEOUT_S } else { *timeout_s };
     if timeout_s > TIMEOUT_S_MAX {
-        return Err(Invalid::new("timeout_s", timeout_s, format!("at most {TIMEOUT_S_MAX}")));
+        return Err(InvalidField::new("timeout_s", timeout_s, format!("at most {TIMEOUT_S_MAX}")));
     }
     let timeout = Duration::from_secs(timeout_s.into());
-    Ok(Program { words: words.clone(), input: input.clone(), timeout })
+    Ok(Program { argv: words.clone(), input: input.clone(), timeout })
 }
 
-/// What a guest writes.
-type Written = BoxStream<'static, Result<Vec<u8>, Status>>;
-/// Ends when there is nothing more to type.
-type Typing = Fuse<BoxFuture<'static, Result<(), Status>>>;
+type ConsoleOutput = BoxStream<'static, Result<Vec<u8>, Status>>;
+/// Forwards the caller's input, and completes when the input ends.
+type InputTask = Fuse<BoxFuture<'static, Result<(), Status>>>;
 
-fn written(console: &Console, last_bytes: u64, follows: bool) -> Written {
-    let lost = |error: io::Error| Status::unavailable(format!("the console cannot be read: {error}"));
-    console.read(last_bytes, follows).map(move |data| data.map(Vec::from).map_err(lost)).boxed()
+fn console_output(console: &Console, last_bytes: u64, follows: bool) -> ConsoleOutput {
+    let unavailable = |error: io::Error| Status::unavailable(format!("the console cannot be read: {error}"));
+    console.read(last_bytes, follows).map(move |data| data.map(Vec::from).map_err(unavailable)).boxed()
 }
 
-/// Types what a caller says, and shows what the guest writes, until that ends.
-fn talk(
+/// Writes the caller's input to the serial console and streams its output until the output ends.
+fn serial_session(
     console: Console,
     first: Vec<u8>,
-    typed: Streaming<OpenConsoleRequest>,
+    input: Streaming<OpenConsoleRequest>,
 ) -> BoxStream<'static, Result<OpenConsoleResponse, Status>> {
-    let shown = written(&console, SHOWN_BYTES, true);
-    let typing: Typing = type_in(console, first, typed).boxed().fuse();
-    let shown = stream::unfold((shown, typing), next);
-    shown.map(|data| Ok(OpenConsoleResponse { data: data? })).boxed()
+    let output = console_output(&console, SCROLLBACK_BYTES, true);
+    let input_task: InputTask = forward_input(console, first, input).boxed().fuse();
+    let output = stream::unfold((output, input_task), next_output);
+    output.map(|data| Ok(OpenConsoleResponse { data: data? })).boxed()
 }
 
-async fn next(
-    (mut written, mut typing): (Written, Typing),
-) -> Option<(Result<Vec<u8>, Status>, (Written, Typing))> {
+async fn next_output(
+    (mut output, mut input_task): (ConsoleOutput, InputTask),
+) -> Option<(Result<Vec<u8>, Status>, (ConsoleOutput, InputTask))> {
     let data = tokio::select! {
-        data = written.next() => data?,
-        Err(status) = &mut typing => Err(status),
+        data = output.next() => data?,
+        Err(status) = &mut input_task => Err(status),
     };
-    Some((data, (written, typing)))
+    Some((data, (output, input_task)))
 }
 
-async fn type_in(
+async fn forward_input(
     console: Console,
     first: Vec<u8>,
-    mut typed: Streaming<OpenConsoleRequest>,
+    mut input: Streaming<OpenConsoleRequest>,
 ) -> Result<(), Status> {
     let mut data = first;
     loop {
         if !data.is_empty() {
-            let lost =
+            let unavailable =
                 |error: io::Error| Status::unavailable(format!("cannot write to the console: {error}"));
-            console.type_in(&data).await.map_err(lost)?;
+            console.write_input(&data).await.map_err(unavailable)?;
         }
-        let Some(next) = typed.message().await? else { return Ok(()) };
+        let Some(next) = input.message().await? else { return Ok(()) };
         data = next.data;
     }
 }

@@ -14,11 +14,10 @@ use crate::{
     reconciler::Reconciler,
 };
 
-/// What a key has.
 const KEY_BYTES: usize = 32;
 
 impl Api {
-    fn own_node(&self) -> Result<&Reconciler, Status> {
+    fn local_reconciler(&self) -> Result<&Reconciler, Status> {
         self.reconciler
             .as_ref()
             .ok_or_else(|| Status::failed_precondition("there are no volumes here; this process has no node"))
@@ -36,10 +35,9 @@ impl copies_server::Copies for Api {
         Caller::admit_peer(&request)?;
         let mut messages = request.into_inner();
         let first = messages.message().await?.unwrap_or_default();
-        self.own_node()?
-            .copies()
-            .receive(id("volume_id", &first.volume_id)?, &first.machine, messages)
-            .await?;
+        let copies = self.local_reconciler()?.copies();
+        let volume = parse_id("volume_id", &first.volume_id)?;
+        copies.receive(volume, &first.machine, messages).await?;
         Ok(Response::new(ReceiveVolumeResponse {}))
     }
 
@@ -50,9 +48,11 @@ impl copies_server::Copies for Api {
         Caller::admit_peer(&request)?;
         let mut messages = request.into_inner();
         let first = messages.message().await?.unwrap_or_default();
-        let load =
-            self.own_node()?.receive_guest(id("instance_id", &first.instance_id)?, first, messages).await?;
-        Ok(Response::new(Box::pin(stream::once(async { load.await.map(|()| ReceiveGuestResponse {}) }))))
+        let reconciler = self.local_reconciler()?;
+        let instance = parse_id("instance_id", &first.instance_id)?;
+        let load = reconciler.receive_guest(instance, first, messages).await?;
+        let response = async { load.await.map(|()| ReceiveGuestResponse {}) };
+        Ok(Response::new(Box::pin(stream::once(response))))
     }
 
     async fn open_copy(
@@ -65,15 +65,15 @@ impl copies_server::Copies for Api {
             return Err(Status::invalid_argument(format!("key: it has to have {KEY_BYTES} bytes")));
         }
         let writer = Writer {
-            volume: id("volume_id", &request.volume_id)?,
-            instance: id("instance_id", &request.instance_id)?,
+            volume: parse_id("volume_id", &request.volume_id)?,
+            instance: parse_id("instance_id", &request.instance_id)?,
             epoch: request.epoch,
-            machine: request.machine,
+            node: request.machine,
             key: hex(&request.key),
             is_new: request.is_new,
             keeps_snapshots: request.keeps_snapshots,
         };
-        let copies = self.own_node()?.copies();
+        let copies = self.local_reconciler()?.copies();
         let port = copies.open(&writer).await?.into();
         let address = copies.address.map(|address| address.to_string()).unwrap_or_default();
         Ok(Response::new(OpenCopyResponse { address, port }))
@@ -84,12 +84,12 @@ impl copies_server::Copies for Api {
         request: Request<CloseCopyRequest>,
     ) -> Result<Response<CloseCopyResponse>, Status> {
         Caller::admit_peer(&request)?;
-        let volume = id("volume_id", &request.get_ref().volume_id)?;
-        self.own_node()?.copies().close(volume).await?;
+        let volume = parse_id("volume_id", &request.get_ref().volume_id)?;
+        self.local_reconciler()?.copies().close(volume).await?;
         Ok(Response::new(CloseCopyResponse {}))
     }
 }
 
-fn id(field: &str, text: &str) -> Result<Uuid, Status> {
+fn parse_id(field: &str, text: &str) -> Result<Uuid, Status> {
     text.parse().map_err(|_no_id| Status::invalid_argument(format!("{field}: {text:?} is no id")))
 }

@@ -5,7 +5,7 @@ use photon_runtime::Tasks;
 use tokio::sync::oneshot;
 use tonic::Status;
 
-/// Carries out errands.
+/// Spawns tasks that outlive the request that started them.
 #[derive(Debug, Clone)]
 pub(crate) struct DetachedTasks(Tasks);
 
@@ -14,31 +14,32 @@ impl DetachedTasks {
         Self(tasks)
     }
 
-    /// Carries one out, and waits for it. If nobody waits any more, it goes on.
+    /// Spawns a task and waits for its result. The task continues if this future is dropped.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         name: &'static str,
-        errand: BoxFuture<'static, Result<T, Status>>,
+        task: BoxFuture<'static, Result<T, Status>>,
     ) -> Result<T, Status> {
-        let (done, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         self.0.spawn(name, async move {
-            // Who has asked may be gone.
-            drop(done.send(errand.await));
+            // The caller may have disconnected.
+            drop(sender.send(task.await));
         });
-        let ended = |_gone| Status::unavailable("the server is shutting down; the outcome is unknown");
-        answer.await.map_err(ended)?
+        let shutting_down =
+            |_gone| Status::unavailable("the server is shutting down; the outcome is unknown");
+        receiver.await.map_err(shutting_down)?
     }
 
-    /// Begins one that nobody waits for. It ends with the process, done or not.
-    pub(super) fn begin(&self, name: &'static str, errand: impl Future<Output = ()> + Send + 'static) {
-        let stopping = self.0.shutdown();
+    /// Spawns a background task, which is cancelled at shutdown.
+    pub(super) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let shutdown = self.0.shutdown();
         self.0.spawn(name, async move {
-            let _stopped = stopping.run_until_cancelled(errand).await;
+            let _stopped = shutdown.run_until_cancelled(task).await;
         });
     }
 
-    /// What a part of an errand comes to; `None`: the process ends before.
-    pub(super) async fn unless_stopping<T>(&self, part: impl Future<Output = T>) -> Option<T> {
-        self.0.shutdown().run_until_cancelled(part).await
+    /// Runs a future to completion, or returns `None` if shutdown begins first.
+    pub(super) async fn until_shutdown<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        self.0.shutdown().run_until_cancelled(future).await
     }
 }

@@ -1,14 +1,14 @@
-//! EC2's Query API of 2016-11-15, so that boto3, awscli and what others have made with them run instances here.
+//! The EC2 Query API (2016-11-15), for boto3, the AWS CLI and tools built on them.
 //!
-//! It is a translation: each action becomes calls of the gRPC API, in the name of whoever has signed it, and goes the same way. So no rule stands
-//! twice. Who signs has an access key of LightningSTOR's ([`signing_keys`]): they are a member of its project, and may change something unless the
-//! key may only read.
+//! Each action is translated into calls of the gRPC handlers on behalf of the signer, so no rule is
+//! implemented twice. Requests are signed with LightningSTOR access keys ([`signing_keys`]). The signer acts
+//! as a member of the key's project, and can make changes unless the key is read-only.
 //!
-//! # What is different
-//! - Wherever an id is taken, so is a name.
-//! - A project is one VPC. A subnet is a network. Instances are in its subnets of IPv4 and IPv6 at once.
-//! - Each instance is described as a reservation of its own.
-//! - What is asked for by a parameter that is not there, is refused.
+//! # Differences from AWS
+//! - A name is accepted wherever an ID is.
+//! - A project is one VPC. An EC2 subnet is a PrismNET network, covering both its IPv4 and IPv6 subnets.
+//! - Each instance is described as a separate reservation.
+//! - Unsupported parameters are rejected.
 
 mod attributes;
 mod call;
@@ -59,77 +59,80 @@ use self::{
 use super::{Api, concurrency::CallKind};
 use crate::config::Ec2Config;
 
-/// What signatures name the service.
+/// The service name in the SigV4 credential scope.
 const SERVICE: &str = "ec2";
 
-/// What actions are answered from. Clones are of the same.
+/// The state of the EC2 endpoint, shared between clones.
 #[derive(Clone)]
 pub(crate) struct Ec2(Arc<Inner>);
 
 struct Inner {
     api: Api,
-    signatories: SigningKeys,
+    signing_keys: SigningKeys,
     terminated: Terminated,
-    /// What signatures have to be for.
+    /// The region and service that requests must be signed for.
     endpoint: Endpoint,
 }
 
 impl Ec2 {
-    /// Starts to follow what becomes of instances.
+    /// Creates the endpoint and starts tracking terminated instances.
     pub(crate) fn start(api: &Api, config: &Ec2Config, context: &Context) -> Result<Self, ConfigError> {
-        let signatories = SigningKeys::new(config, context)?;
+        let signing_keys = SigningKeys::new(config, context)?;
         let terminated = Terminated::default();
-        let following = terminated.clone().follow(api.editor.store().clone());
-        let stopping = context.tasks.shutdown();
+        let watcher = terminated.clone().follow(api.editor.store().clone());
+        let shutdown = context.tasks.shutdown();
         context.tasks.spawn("terminated instances", async move {
-            // It ends with the process.
-            let _stopped = stopping.run_until_cancelled(following).await;
+            let _stopped = shutdown.run_until_cancelled(watcher).await;
         });
         let endpoint = Endpoint { region: config.region.clone(), service: SERVICE.to_owned() };
-        Ok(Self(Arc::new(Inner { api: api.clone(), signatories, terminated, endpoint })))
+        Ok(Self(Arc::new(Inner { api: api.clone(), signing_keys, terminated, endpoint })))
     }
 
-    /// All that is answered on the port.
+    /// Returns the routes of the EC2 listener.
     pub(crate) fn routes(self) -> Router {
-        Router::new().route("/", any(answer)).fallback(nothing).with_state(self)
+        Router::new().route("/", any(handle_request)).fallback(handle_unknown_path).with_state(self)
     }
 }
 
-async fn answer(State(ec2): State<Ec2>, parts: Parts, body: Result<Bytes, BytesRejection>) -> Response {
-    let request = Uuid::new_v4().to_string();
-    let answered = match body {
-        Ok(body) => carry_out(ec2, &parts, &body).await,
+async fn handle_request(
+    State(ec2): State<Ec2>,
+    parts: Parts,
+    body: Result<Bytes, BytesRejection>,
+) -> Response {
+    let request_id = Uuid::new_v4().to_string();
+    let result = match body {
+        Ok(body) => execute(ec2, &parts, &body).await,
         Err(error) => Err(Fault::new(Code::TooLarge, error.body_text())),
     };
-    let (status, document) = match answered {
-        Ok((action, answer)) => (StatusCode::OK, answer.answer(&action, &request)),
-        Err(fault) => fault.answer(&request),
+    let (status, document) = match result {
+        Ok((action, response)) => (StatusCode::OK, response.into_action_response(&action, &request_id)),
+        Err(fault) => fault.render(&request_id),
     };
-    told(status, document)
+    xml_response(status, document)
 }
 
-async fn nothing() -> Response {
+async fn handle_unknown_path() -> Response {
     let fault = Fault::new(Code::NotThere, "Actions are served only at /");
-    let (status, document) = fault.answer(&Uuid::new_v4().to_string());
-    told(status, document)
+    let (status, document) = fault.render(&Uuid::new_v4().to_string());
+    xml_response(status, document)
 }
 
-fn told(status: StatusCode, document: String) -> Response {
+fn xml_response(status: StatusCode, document: String) -> Response {
     (status, [(CONTENT_TYPE, "text/xml;charset=UTF-8")], document).into_response()
 }
 
-/// Carries out an action; returns its name and what is answered.
-async fn carry_out(ec2: Ec2, parts: &Parts, body: &[u8]) -> Result<(String, Xml), Fault> {
-    let call = Call::read(ec2, parts, body).await?;
+/// Authenticates and runs an action. Returns its name and response body.
+async fn execute(ec2: Ec2, parts: &Parts, body: &[u8]) -> Result<(String, Xml), Fault> {
+    let call = Call::from_request(ec2, parts, body).await?;
     let permit = call.api().concurrency.admit(CallKind::Ec2, call.project());
     let _permit = permit.map_err(|status| Fault::new(Code::RequestLimitExceeded, status.message()))?;
     let action = call.action.clone();
-    let answer = begin(call)?.await?;
-    Ok((action, answer))
+    let response = dispatch(call)?.await?;
+    Ok((action, response))
 }
 
-/// All actions. Each is boxed: a future is as large as its largest branch.
-fn begin(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
+/// Selects the action's handler. Each is boxed, because a future is as large as its largest branch.
+fn dispatch(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
     Ok(match call.action.as_str() {
         "AttachVolume" => volumes::attach(call).boxed(),
         "CreateKeyPair" => key_pairs::create(call).boxed(),
@@ -165,8 +168,8 @@ fn begin(call: Call) -> Result<BoxFuture<'static, Result<Xml, Fault>>, Fault> {
         "StopInstances" => instance_actions::stop(call).boxed(),
         "TerminateInstances" => instance_actions::terminate(call).boxed(),
         action => {
-            let words = format!("The action {action} is not valid for this web service");
-            return Err(Fault::new(Code::InvalidAction, words));
+            let message = format!("The action {action} is not valid for this web service");
+            return Err(Fault::new(Code::InvalidAction, message));
         }
     })
 }

@@ -1,4 +1,4 @@
-//! Every way to fail, as a gRPC status that a caller can act on.
+//! Converts the server's errors to gRPC statuses.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::{
     volumes::VolumeError,
 };
 
-/// Whether a change may have been made all the same.
+/// Whether the change may have been committed despite the error.
 pub(super) fn may_have_happened(error: &EditError) -> bool {
     matches!(error, EditError::Store(error) if error.may_have_happened())
 }
@@ -21,38 +21,38 @@ impl From<EditError> for Status {
         let code = match &error {
             EditError::Invalid(_)
             | EditError::Ambiguous { .. }
-            | EditError::OtherRequest { .. }
-            | EditError::TooMuch => Code::InvalidArgument,
-            EditError::Missing { .. } | EditError::NoMachine { .. } | EditError::NoOrphan { .. } => {
+            | EditError::ClientTokenReused { .. }
+            | EditError::TooLarge => Code::InvalidArgument,
+            EditError::Missing { .. } | EditError::NodeNotFound { .. } | EditError::NotAnOrphan { .. } => {
                 Code::NotFound
             }
             EditError::Exists { .. } => Code::AlreadyExists,
             EditError::InUse { .. }
-            | EditError::MachineInUse { .. }
-            | EditError::Going(_)
-            | EditError::Wanted
-            | EditError::Off
-            | EditError::Runs
+            | EditError::NodeInUse { .. }
+            | EditError::Deleting(_)
+            | EditError::NotDeleted
+            | EditError::InstanceOff
+            | EditError::ShrinkWhileRunning
             | EditError::Moving
             | EditError::Unsupported { .. }
             | EditError::Precondition(_)
-            | EditError::BootsFrom { .. }
+            | EditError::BootVolume { .. }
             | EditError::NotAttached { .. }
-            | EditError::Apart { .. }
+            | EditError::VolumeOnOtherNode { .. }
             | EditError::NotReady { .. }
             | EditError::NotInSnapshot { .. }
-            | EditError::Withheld(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
+            | EditError::Quota(QuotaError::Closed | QuotaError::Going(_) | QuotaError::InUse { .. }) => {
                 Code::FailedPrecondition
             }
-            EditError::NoRoom(_) | EditError::Alone | EditError::Withheld(QuotaError::TooMany { .. }) => {
-                Code::ResourceExhausted
-            }
-            EditError::Changed { .. } | EditError::Contended => Code::Aborted,
+            EditError::Unschedulable(_)
+            | EditError::NoOtherNode
+            | EditError::Quota(QuotaError::TooMany { .. }) => Code::ResourceExhausted,
+            EditError::VersionMismatch { .. } | EditError::Contended => Code::Aborted,
             EditError::Busy => Code::Unavailable,
             EditError::Store(error) => code(error),
         };
         let mut status = Self::new(code, chain(&error).to_string());
-        // EC2's API tells the same by codes of its own.
+        // The EC2 API derives its own error code from the source.
         status.set_source(Arc::new(error));
         status
     }
@@ -65,16 +65,16 @@ impl From<ImageError> for Status {
 }
 
 impl From<HypervisorError> for Status {
-    fn from(problem: HypervisorError) -> Self {
-        let code = if problem.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable };
-        Self::new(code, chain(&problem).to_string())
+    fn from(error: HypervisorError) -> Self {
+        let code = if error.is_permanent() { Code::FailedPrecondition } else { Code::Unavailable };
+        Self::new(code, chain(&error).to_string())
     }
 }
 
 impl From<VolumeError> for Status {
     fn from(error: VolumeError) -> Self {
         Self::new(
-            if error.is_lasting() { Code::FailedPrecondition } else { Code::Unavailable },
+            if error.is_permanent() { Code::FailedPrecondition } else { Code::Unavailable },
             chain(&error).to_string(),
         )
     }

@@ -1,4 +1,4 @@
-//! Groups: which instances are near each other, or away from each other.
+//! API handlers for placement groups (affinity and anti-affinity).
 
 use photon_records::Listed;
 use photon_runtime::{Action, MemberRole};
@@ -8,7 +8,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     editor::{CreateGroup, DeleteGroup, EditError, Stored},
     metadata::{
@@ -47,7 +47,7 @@ impl Groups for Api {
     ) -> Result<Response<DeleteGroupResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteGroupRequest { project, group } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Group, &group).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Group, &group).await?;
         self.editor.edit(&project, &caller.author(), &DeleteGroup { id }).await?;
         Ok(Response::new(DeleteGroupResponse {}))
     }
@@ -57,14 +57,15 @@ impl Groups for Api {
         request: Request<ResolvePortsRequest>,
     ) -> Result<Response<ResolvePortsResponse>, Status> {
         let ResolvePortsRequest { project, instance, group } = request.get_ref();
-        let (caller, mut found) =
-            (Caller::admit_balancer(&request, project, MemberRole::Viewer)?, ResolvePortsResponse::default());
+        let caller = Caller::admit_balancer(&request, project, MemberRole::Viewer)?;
+        let mut response = ResolvePortsResponse::default();
         let instances = if group.is_empty() {
             vec![self.find(&caller, "", Kind::Instance, instance).await?.id]
         } else {
-            let Place { id, .. } = self.find(&caller, "", Kind::Group, group).await?;
+            let ResourceRef { id, .. } = self.find(&caller, "", Kind::Group, group).await?;
             let group = self.editor.get::<GroupRecord>(Kind::Group, project, id).await?.record;
-            (found.group_id, found.group_name) = (id.to_string(), group.name);
+            response.group_id = id.to_string();
+            response.group_name = group.name;
             group.members.into_keys().collect()
         };
         for id in instances {
@@ -72,14 +73,9 @@ impl Groups for Api {
                 Err(EditError::Missing { .. }) if !group.is_empty() => continue,
                 stored => stored?.record,
             };
-            found.instances.extend(
-                instance
-                    .nics
-                    .first()
-                    .filter(|_| !instance.is_going)
-                    .map(|nic| (nic.port.to_string(), instance.name)),
-            );
+            let first_nic = instance.nics.first().filter(|_| !instance.is_going);
+            response.instances.extend(first_nic.map(|nic| (nic.port.to_string(), instance.name)));
         }
-        Ok(Response::new(found))
+        Ok(Response::new(response))
     }
 }

@@ -1,4 +1,5 @@
-//! Resolves a port to its instance for PrismNET's metadata service. It uses the node's applied state, so it works without the database.
+//! Resolves a port to its instance for PrismNET's metadata service. It uses the node's applied state, so it
+//! works without the database.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use metadata_store::Version;
@@ -11,20 +12,21 @@ use super::Api;
 use crate::plan::Instance;
 
 impl Api {
-    /// An instance, as its guest may know it.
-    fn told(&self, instance: &Instance) -> Result<Guest, Status> {
-        let (record, project) = (instance.record(), instance.project());
-        let given = &record.first_boot;
-        let user_data = STANDARD.decode(&given.user_data);
+    /// Returns the metadata that the instance's guest may read.
+    fn guest_metadata(&self, instance: &Instance) -> Result<Guest, Status> {
+        let record = instance.record();
+        let project = instance.project();
+        let first_boot = &record.first_boot;
+        let user_data = STANDARD.decode(&first_boot.user_data);
         let account = self.projects.known(project).map(|project| project.account);
         Ok(Guest {
             instance_id: instance.id.to_string(),
             name: record.name.clone(),
-            public_keys: given.keys.clone().into_iter().collect(),
-            // It may have secrets, and is not shown.
-            user_data: user_data.map_err(|_none| Status::internal("the user data is not in Base64"))?,
+            public_keys: first_boot.keys.clone().into_iter().collect(),
+            // User data may contain secrets, so the error omits it.
+            user_data: user_data.map_err(|_error| Status::internal("the user data is not in Base64"))?,
             tags: record.tags.clone().into_iter().collect(),
-            ec2: Some(self.spot.words(instance, account.unwrap_or_default())),
+            ec2: Some(self.location.metadata(instance, account.unwrap_or_default())),
         })
     }
 }
@@ -37,9 +39,9 @@ impl Guests for Api {
     ) -> Result<Response<DescribeGuestResponse>, Status> {
         authorize(principal(&request)?, Action::Read, &Resource::Guests)?;
         let port = &request.get_ref().port_id;
-        let no_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is no id"));
-        let port: Uuid = port.parse().map_err(no_id)?;
-        // Without a machine, there are no guests here.
+        let invalid_id = |_error| Status::invalid_argument(format!("port_id: {port:?} is no id"));
+        let port: Uuid = port.parse().map_err(invalid_id)?;
+        // A process without a node runs no guests.
         let Some(reconciler) = &self.reconciler else {
             return Ok(Response::new(DescribeGuestResponse::default()));
         };
@@ -47,7 +49,7 @@ impl Guests for Api {
         if plan.version == Version::ABSENT {
             return Err(Status::unavailable("this node does not know its instances yet"));
         }
-        let guest = plan.instance_at(port).map(|instance| self.told(instance)).transpose()?;
+        let guest = plan.instance_by_port(port).map(|instance| self.guest_metadata(instance)).transpose()?;
         Ok(Response::new(DescribeGuestResponse { guest }))
     }
 }

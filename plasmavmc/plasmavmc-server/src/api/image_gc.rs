@@ -1,8 +1,8 @@
 //! Garbage collection of deleted images' data.
 //!
-//! The record of an image that was deleted stays for as long as anything is made of it, and with it the data, which machines may still
-//! need. Whoever takes the last of that away need not know: each process follows the records, and deletes what none stands for any more.
-//! That several do is no harm.
+//! A deleted image keeps its record and data while other resources are based on it, because nodes may still
+//! need the data. Every process watches the image records and deletes the data once a record disappears, so
+//! the code that drops the last reference does not have to. Duplicate deletions are harmless.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -19,66 +19,66 @@ use crate::{
     },
 };
 
-/// Pauses after attempts that have failed. Object storage may be away for some minutes.
-const PAUSES_S: [u64; 6] = [1, 5, 15, 30, 60, 120];
+/// The backoff after each failed attempt, long enough for an object storage outage of a few minutes.
+const RETRY_DELAYS_S: [u64; 6] = [1, 5, 15, 30, 60, 120];
 
-/// The images that there are.
+/// Tracks which image records exist.
 #[derive(Debug, Default)]
-struct Known {
-    there: BTreeSet<Uuid>,
-    /// Of a list that is not complete.
+struct ImageTracker {
+    existing: BTreeSet<Uuid>,
+    /// The images seen so far in the listing in progress.
     listed: BTreeSet<Uuid>,
 }
 
-/// Follows the records of images for as long as it is polled.
-pub(crate) async fn clear(images: Images, store: ServiceStore) {
-    let mut follow = Follow::new(Arc::new(store), keys::all(Kind::Image, None));
-    let mut known = Known::default();
+/// Watches image records and deletes the data of removed ones. Never returns.
+pub(crate) async fn run_image_gc(images: Images, store: ServiceStore) {
+    let mut follow = Follow::new(Arc::new(store), keys::collection_prefix(Kind::Image, None));
+    let mut tracker = ImageTracker::default();
     loop {
-        for gone in known.take(follow.next().await) {
-            delete(&images, gone).await;
+        for removed_id in tracker.apply(follow.next().await) {
+            delete(&images, removed_id).await;
         }
     }
 }
 
-/// Deletes the data of an image that has no record. If object storage is away, that may take minutes.
+/// Deletes the data of an image that has no record. Retries for minutes if object storage is unavailable.
 pub(super) async fn delete(images: &Images, id: Uuid) {
-    for pause_s in PAUSES_S {
+    for delay_s in RETRY_DELAYS_S {
         let Err(error) = images.delete(id).await else { return };
         tracing::warn!(image = %id, error = %chain(&error), "could not remove a deleted image's data from object storage");
-        sleep(Duration::from_secs(pause_s)).await;
+        sleep(Duration::from_secs(delay_s)).await;
     }
 }
 
-impl Known {
-    /// Takes over what has happened; returns the images that are gone since.
-    fn take(&mut self, update: Update) -> Vec<Uuid> {
+impl ImageTracker {
+    /// Applies a watch update and returns the images that it removed.
+    fn apply(&mut self, update: Update) -> Vec<Uuid> {
         match update {
             Update::Page(Page { records, next, .. }) => {
-                self.listed.extend(records.iter().filter_map(|found| keys::id_of(&found.key)));
+                self.listed.extend(records.iter().filter_map(|record| keys::id_of(&record.key)));
                 if next.is_some() {
                     return Vec::new();
                 }
-                let before = mem::replace(&mut self.there, mem::take(&mut self.listed));
-                before.difference(&self.there).copied().collect()
+                let previous = mem::replace(&mut self.existing, mem::take(&mut self.listed));
+                previous.difference(&self.existing).copied().collect()
             }
             Update::Revision(Revision { events, .. }) => {
-                events.into_iter().filter_map(|event| self.gone(&event)).collect()
+                events.into_iter().filter_map(|event| self.apply_event(&event)).collect()
             }
-            Update::Lost(_why) => {
+            Update::Lost(_reason) => {
                 self.listed.clear();
                 Vec::new()
             }
         }
     }
 
-    fn gone(&mut self, Event { key, value, .. }: &Event) -> Option<Uuid> {
+    fn apply_event(&mut self, Event { key, value, .. }: &Event) -> Option<Uuid> {
         let id = keys::id_of(key)?;
         if value.is_some() {
-            self.there.insert(id);
+            self.existing.insert(id);
             return None;
         }
-        self.there.remove(&id).then_some(id)
+        self.existing.remove(&id).then_some(id)
     }
 }
 
@@ -105,14 +105,14 @@ mod tests {
     }
 
     #[test]
-    fn data_goes_after_the_record_also_if_nobody_has_seen_that_go() {
+    fn detects_removals_from_events_and_relisting() {
         let [a, b, c] = [1, 2, 3].map(Uuid::from_u128);
-        let mut known = Known::default();
-        assert!(known.take(page(&[a, b])).is_empty());
-        assert!(known.take(event(c, Some(Bytes::new()))).is_empty());
-        assert_eq!(known.take(event(a, None)), [a]);
-        assert!(known.take(event(a, None)).is_empty());
-        assert!(known.take(Update::Lost(Lost::Ended)).is_empty());
-        assert_eq!(known.take(page(&[c])), [b]);
+        let mut tracker = ImageTracker::default();
+        assert!(tracker.apply(page(&[a, b])).is_empty());
+        assert!(tracker.apply(event(c, Some(Bytes::new()))).is_empty());
+        assert_eq!(tracker.apply(event(a, None)), [a]);
+        assert!(tracker.apply(event(a, None)).is_empty());
+        assert!(tracker.apply(Update::Lost(Lost::Ended)).is_empty());
+        assert_eq!(tracker.apply(page(&[c])), [b]);
     }
 }

@@ -1,4 +1,4 @@
-//! Images: what instances are made of. Their data is in object storage.
+//! API handlers for images, whose data is kept in object storage.
 
 use futures::{FutureExt as _, StreamExt as _, future::join_all};
 use metadata_store::{Record, StoreError, Version};
@@ -11,27 +11,27 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, concurrency::CallKind, failure::may_have_happened, image_gc, wire};
+use super::{Api, Caller, ResourceRef, concurrency::CallKind, failure::may_have_happened, image_gc, wire};
 use crate::{
     editor::{Author, CreateImage, DeleteImage, EditError, Stored},
-    images::{ImageError, Piece},
+    images::{ImageError, UploadChunk},
     metadata::{
         keys::{self, Kind},
         records::{ImageRecord, OwnerRecord},
     },
     quota::{Quota, QuotaUsage, gib},
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
-const PIECE_BYTES_MAX: usize = 1 << 20;
-/// Most that a page of a list has.
+const CHUNK_BYTES_MAX: usize = 1 << 20;
 const PAGE_MAX: u32 = 1_000;
-/// What tokens of pages begin with that have only images for everybody.
-const FOR_ALL: &str = "for-all.";
+/// Marks page tokens that continue the listing of other projects' public images.
+const PUBLIC_TOKEN_PREFIX: &str = "for-all.";
 
 impl Api {
-    /// A page of the images that a caller may know of, or of those of a project. What is for everybody follows the caller's own.
-    async fn list_open_images(
+    /// Lists a page of a project's images. Without a project, lists the caller's own images followed by
+    /// public ones.
+    async fn list_visible_images(
         &self,
         caller: &Caller,
         project: &str,
@@ -42,84 +42,88 @@ impl Api {
                 .list(caller, (Kind::Image, project), page, |record: &ImageRecord| !record.is_gone)
                 .await;
         }
-        if let Some(page_token) = page.1.strip_prefix(FOR_ALL) {
-            return self.list_images_for_all(caller, (page.0, page_token)).await;
+        if let Some(page_token) = page.1.strip_prefix(PUBLIC_TOKEN_PREFIX) {
+            return self.list_public_images(caller, (page.0, page_token)).await;
         }
-        let own = keys::all(Kind::Image, Some(caller.project()));
-        let mut listed = self.page(&own, page, |image: &Stored<ImageRecord>| !image.record.is_gone).await?;
+        let own_prefix = keys::collection_prefix(Kind::Image, Some(caller.project()));
+        let mut listing =
+            self.page(&own_prefix, page, |image: &Stored<ImageRecord>| !image.record.is_gone).await?;
         let size = if page.0 == 0 { PAGE_MAX } else { page.0.min(PAGE_MAX) };
-        let room = size.saturating_sub(u32::try_from(listed.items.len()).unwrap_or(u32::MAX));
-        if !listed.next_page_token.is_empty() {
-            return Ok(listed);
+        let remaining = size.saturating_sub(u32::try_from(listing.items.len()).unwrap_or(u32::MAX));
+        if !listing.next_page_token.is_empty() {
+            return Ok(listing);
         }
-        if room == 0 {
-            return Ok(Listed { next_page_token: FOR_ALL.to_owned(), ..listed });
+        if remaining == 0 {
+            return Ok(Listed { next_page_token: PUBLIC_TOKEN_PREFIX.to_owned(), ..listing });
         }
-        let others = self.list_images_for_all(caller, (room, "")).await?;
-        listed.items.extend(others.items);
-        Ok(Listed { next_page_token: others.next_page_token, ..listed })
+        let public = self.list_public_images(caller, (remaining, "")).await?;
+        listing.items.extend(public.items);
+        Ok(Listed { next_page_token: public.next_page_token, ..listing })
     }
 
-    /// A page of the images that other projects have for everybody.
-    async fn list_images_for_all(
+    /// Lists a page of other projects' public images.
+    async fn list_public_images(
         &self,
         caller: &Caller,
         page: (u32, &str),
     ) -> Result<Listed<Stored<ImageRecord>>, Status> {
-        let is_other = |owner: &OwnerRecord| owner.project != caller.project();
-        let read =
-            |found: &Record| Ok::<_, StoreError>(Some(found.decode::<OwnerRecord>()?).filter(is_other));
-        let listed = photon_records::page(self.editor.store(), keys::PUBLIC, page, read).await;
-        let Listed { items: owners, next_page_token } = listed.map_err(EditError::from)?;
-        let found =
+        let is_other_project = |owner: &OwnerRecord| owner.project != caller.project();
+        let read = |record: &Record| {
+            Ok::<_, StoreError>(Some(record.decode::<OwnerRecord>()?).filter(is_other_project))
+        };
+        let listing = photon_records::page(self.editor.store(), keys::PUBLIC, page, read).await;
+        let Listed { items: owners, next_page_token } = listing.map_err(EditError::from)?;
+        let lookups =
             owners.iter().map(|owner| self.editor.get::<ImageRecord>(Kind::Image, &owner.project, owner.id));
         let mut items = Vec::new();
-        for image in join_all(found).await {
+        for image in join_all(lookups).await {
             match image {
-                // It was just deleted.
+                // The image was deleted after it was listed.
                 Err(EditError::Missing { .. }) => {}
                 image => items.push(image?),
             }
         }
         let is_last = next_page_token.is_empty();
-        let next_page_token = if is_last { next_page_token } else { format!("{FOR_ALL}{next_page_token}") };
+        let next_page_token =
+            if is_last { next_page_token } else { format!("{PUBLIC_TOKEN_PREFIX}{next_page_token}") };
         Ok(Listed { items, next_page_token })
     }
 
-    /// Makes sure that nobody sends an image for nothing. Returns how large it may be.
-    pub(super) async fn ensure_is_wanted(
+    /// Checks the spec, quotas and name before any data is uploaded. Returns the upload's size allowance.
+    pub(super) async fn precheck_image(
         &self,
         project: &str,
         spec: &ImageSpec,
     ) -> Result<Allowance, EditError> {
-        spec::image(spec)?;
-        let held = self.editor.held(project).await?;
-        held.clone().gain(Quota::Images, 1)?;
-        held.clone().gain(Quota::ImageGib, 1)?;
-        self.check_deleted_images(project, &held).await?;
-        let found = match self.editor.id(Kind::Image, project, &spec.name).await {
+        spec::validate_image(spec)?;
+        let usage = self.editor.quota_usage(project).await?;
+        usage.clone().allocate(Quota::Images, 1)?;
+        usage.clone().allocate(Quota::ImageGib, 1)?;
+        self.check_deleted_images(project, &usage).await?;
+        let existing = match self.editor.resolve_id(Kind::Image, project, &spec.name).await {
             Ok(id) => self.editor.get::<ImageRecord>(Kind::Image, project, id).await,
             Err(error) => Err(error),
         };
-        match found {
+        match existing {
             Ok(image) if image.project == project => {
                 Err(EditError::Exists { kind: Kind::Image, name: spec.name.clone() })
             }
-            // Images that are for everybody may have the same name.
+            // Another project's public image may have the same name.
             Ok(_) | Err(EditError::Missing { .. } | EditError::Ambiguous { .. }) => {
-                Ok(Allowance { held, sent_bytes: 0 })
+                Ok(Allowance { usage, sent_bytes: 0 })
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Deleted images leave the quota at once, but keep their data while in use. They get the same limit again.
+    /// Deleted images stop counting against the quota immediately, but keep their data while in use. Their
+    /// total size is checked separately against the same limit.
     async fn check_deleted_images(&self, project: &str, usage: &QuotaUsage) -> Result<(), EditError> {
-        let prefix = keys::all(Kind::Image, Some(project));
+        let prefix = keys::collection_prefix(Kind::Image, Some(project));
         let images = photon_records::resources::<ImageRecord>(self.editor.store(), &prefix).await?;
         let deleted = images.iter().filter(|image| image.record.is_gone);
         let deleted_gib: u64 = deleted.map(|image| gib(image.record.stored_bytes)).sum();
-        let (_, limit_gib) = usage.of(Quota::ImageGib);
+        let (_, limit_gib) = usage.usage_and_limit(Quota::ImageGib);
         if deleted_gib > limit_gib {
             return Err(EditError::Precondition(
                 "deleted images that are still in use exceed the project's image quota; \
@@ -129,97 +133,99 @@ impl Api {
         Ok(())
     }
 
-    /// Takes an image, whole or not at all.
+    /// Imports an image atomically.
     async fn import(
         self,
         (project, author): (String, Author),
         (spec, mut allowance): (ImageSpec, Allowance),
-        steps: Streaming<ImportImageRequest>,
+        messages: Streaming<ImportImageRequest>,
     ) -> Result<Stored<ImageRecord>, Status> {
         let id = Uuid::now_v7();
         let _permit = self.concurrency.admit(CallKind::Import, &project)?;
         let bytes_max = allowance.bytes_max();
-        let pieces = steps.map(move |step| allowance.spend(piece(step)?));
-        let imported = self.errands.unless_stopping(self.images.import(id, &spec, pieces, bytes_max)).await;
+        let chunks = messages.map(move |message| allowance.spend(parse_chunk(message)?));
+        let imported = self.detached.until_shutdown(self.images.import(id, &spec, chunks, bytes_max)).await;
         let Some(imported) = imported else {
-            // There is a moment left to take back what was stored.
+            // Use the shutdown grace period to delete the partial upload.
             drop(self.images.delete(id).await);
             return Err(Status::unavailable("the server is shutting down; import the image again"));
         };
         if matches!(imported, Err(ImageError::Storage(_))) {
-            self.forget_image(id);
+            self.discard_image_data(id);
         }
         self.add_image((project, author), id, imported?).await
     }
 
-    /// Makes the record of an image whose data is stored.
+    /// Creates the record of an image whose data is already stored.
     pub(super) async fn add_image(
         &self,
         (project, author): (String, Author),
         id: Uuid,
         record: ImageRecord,
     ) -> Result<Stored<ImageRecord>, Status> {
-        let made = self.editor.edit(&project, &author, &CreateImage { id, record }).await;
-        // If it may be there all the same, it needs its data.
-        if made.as_ref().is_err_and(|error| !may_have_happened(error)) {
-            self.forget_image(id);
+        let result = self.editor.edit(&project, &author, &CreateImage { id, record }).await;
+        // Keep the data if the record may have been committed.
+        if result.as_ref().is_err_and(|error| !may_have_happened(error)) {
+            self.discard_image_data(id);
         }
-        let (record, version) = made?;
+        let (record, version) = result?;
         Ok(Stored { project, id, version, record })
     }
 
-    /// Has the data of an image deleted that has no record.
-    pub(super) fn forget_image(&self, id: Uuid) {
+    /// Starts deleting the data of an image that has no record.
+    pub(super) fn discard_image_data(&self, id: Uuid) {
         let images = self.images.clone();
-        self.errands.begin("image remains", async move { image_gc::delete(&images, id).await });
+        self.detached.spawn("image cleanup", async move { image_gc::delete(&images, id).await });
     }
 }
 
-/// How much may be sent of an image: as much as its project may still have. Otherwise, one that never ends would fill the disk here.
+/// Limits an upload to the project's remaining quota, so that an endless stream cannot fill the local disk.
 #[derive(Debug)]
 pub(super) struct Allowance {
-    held: QuotaUsage,
+    usage: QuotaUsage,
     sent_bytes: u64,
 }
 
 impl Allowance {
     fn bytes_max(&self) -> u64 {
-        let (used_gib, limit_gib) = self.held.of(Quota::ImageGib);
+        let (used_gib, limit_gib) = self.usage.usage_and_limit(Quota::ImageGib);
         limit_gib.saturating_sub(used_gib).saturating_mul(1 << 30)
     }
 
-    /// Lets a piece through, if there may be so much.
-    fn spend(&mut self, piece: Piece) -> Result<Piece, Status> {
-        if let Piece::Data(data) = &piece {
+    /// Counts a chunk against the quota, and returns it if it fits.
+    fn spend(&mut self, chunk: UploadChunk) -> Result<UploadChunk, Status> {
+        if let UploadChunk::Data(data) = &chunk {
             self.sent_bytes += data.len() as u64;
-            let gained = self.held.clone().gain(Quota::ImageGib, gib(self.sent_bytes));
-            gained.map_err(|withheld| Status::resource_exhausted(withheld.to_string()))?;
+            let result = self.usage.clone().allocate(Quota::ImageGib, gib(self.sent_bytes));
+            result.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         }
-        Ok(piece)
+        Ok(chunk)
     }
 }
 
-/// What an image begins with.
-async fn first(steps: &mut Streaming<ImportImageRequest>) -> Result<ImageSpec, Status> {
-    match steps.message().await? {
+/// Reads the spec, which must be the stream's first message.
+async fn read_spec(messages: &mut Streaming<ImportImageRequest>) -> Result<ImageSpec, Status> {
+    match messages.message().await? {
         Some(ImportImageRequest { step: Some(Step::Spec(spec)) }) => Ok(spec),
-        _ => {
-            Err(EditError::from(Invalid::new("spec", "nothing", "the image's description, before its data"))
-                .into())
-        }
+        _ => Err(EditError::from(InvalidField::new(
+            "spec",
+            "nothing",
+            "the image's description, before its data",
+        ))
+        .into()),
     }
 }
 
-/// What follows.
-fn piece(step: Result<ImportImageRequest, Status>) -> Result<Piece, Status> {
-    let (found, accepted) = match step?.step {
-        Some(Step::Data(data)) if data.len() <= PIECE_BYTES_MAX => return Ok(Piece::Data(data.into())),
-        Some(Step::BeginsInitrd(_)) => return Ok(Piece::Initrd),
+/// Validates a message that follows the spec.
+fn parse_chunk(message: Result<ImportImageRequest, Status>) -> Result<UploadChunk, Status> {
+    let (found, accepted) = match message?.step {
+        Some(Step::Data(data)) if data.len() <= CHUNK_BYTES_MAX => return Ok(UploadChunk::Data(data.into())),
+        Some(Step::BeginsInitrd(_)) => return Ok(UploadChunk::Initrd),
         Some(Step::Data(data)) => (format!("{} bytes", data.len()), "at most 1 MiB at a time"),
         Some(Step::Spec(_)) => ("another image".to_owned(), "one image in each call"),
         None => ("nothing".to_owned(), "data of the image"),
     };
-    Err(EditError::from(Invalid::new("data", found, accepted)).into())
+    Err(EditError::from(InvalidField::new("data", found, accepted)).into())
 }
 
 #[tonic::async_trait]
@@ -229,15 +235,15 @@ impl Images for Api {
         request: Request<Streaming<ImportImageRequest>>,
     ) -> Result<Response<Image>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let mut steps = request.into_inner();
-        let spec = first(&mut steps).await?;
+        let mut messages = request.into_inner();
+        let spec = read_spec(&mut messages).await?;
         if spec.is_public {
             caller.require(Action::Write, &Resource::Cluster)?;
         }
         let project = self.projects.resolve(&caller, &spec.project).await?;
-        let allowance = self.ensure_is_wanted(&project, &spec).await?;
-        let import = self.clone().import((project, caller.author()), (spec, allowance), steps);
-        let stored = self.errands.run("image import", import.boxed()).await?;
+        let allowance = self.precheck_image(&project, &spec).await?;
+        let import = self.clone().import((project, caller.author()), (spec, allowance), messages);
+        let stored = self.detached.run("image import", import.boxed()).await?;
         Ok(Response::new(wire::image(stored)))
     }
 
@@ -254,7 +260,7 @@ impl Images for Api {
         let caller = Caller::admit(&request, Action::Read)?;
         let ListImagesRequest { project, page_size, page_token } = request.into_inner();
         let page = (page_size, page_token.as_str());
-        let Listed { items, next_page_token } = self.list_open_images(&caller, &project, page).await?;
+        let Listed { items, next_page_token } = self.list_visible_images(&caller, &project, page).await?;
         let images = items.into_iter().map(wire::image).collect();
         Ok(Response::new(ListImagesResponse { images, next_page_token }))
     }
@@ -265,8 +271,8 @@ impl Images for Api {
     ) -> Result<Response<DeleteImageResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteImageRequest { project, image, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Image, &image).await?;
-        // Its data goes after the last that was made of it.
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Image, &image).await?;
+        // The data is deleted once no resource is based on the image.
         let change = DeleteImage { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteImageResponse { version: version.0 }))
@@ -280,13 +286,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn image_is_no_larger_than_its_project_may_have() {
-        let mut held = QuotaUsage::default();
-        held.limit(Quota::ImageGib, 1);
-        let mut allowance = Allowance { held, sent_bytes: (1 << 30) - 4 };
-        let piece = || Piece::Data(Bytes::from_static(b"data"));
-        allowance.spend(piece()).unwrap();
-        let refused = allowance.spend(piece()).unwrap_err();
-        assert!(refused.message().starts_with("the project may have 1 GiB of images"), "{refused}");
+    fn upload_is_limited_by_quota() {
+        let mut usage = QuotaUsage::default();
+        usage.limit(Quota::ImageGib, 1);
+        let mut allowance = Allowance { usage, sent_bytes: (1 << 30) - 4 };
+        let chunk = || UploadChunk::Data(Bytes::from_static(b"data"));
+        allowance.spend(chunk()).unwrap();
+        let status = allowance.spend(chunk()).unwrap_err();
+        assert!(status.message().starts_with("the project may have 1 GiB of images"), "{status}");
     }
 }

@@ -1,4 +1,4 @@
-//! Instances: what is wanted of them. Their machines make it real.
+//! API handlers for instances. They change the desired state, which the instances' nodes then reconcile.
 
 use futures::{FutureExt as _, future::join_all};
 use metadata_store::Version;
@@ -13,12 +13,12 @@ use plasmavmc_proto::v1::{
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use super::{Api, Caller, Place, failure::may_have_happened, wire};
+use super::{Api, Caller, ResourceRef, failure::may_have_happened, wire};
 use crate::{
     backups::Manifest,
     editor::{
         AttachVolume, Author, Change, CreateInstance, Created, DeleteInstance, DetachVolume, EditError,
-        LaunchPlan, MoveInstance, PowerOrder, RestoreSnapshot, SetPower, Stored, UpdateInstance,
+        LaunchPlan, MoveInstance, PowerAction, RestoreSnapshot, SetPower, Stored, UpdateInstance,
     },
     metadata::{
         keys::Kind,
@@ -26,10 +26,10 @@ use crate::{
     },
 };
 
-/// How long a guest may take to switch itself off, unless its owner says otherwise.
-const TIMEOUT_S: u32 = 60;
-/// So often, another process may take the name first that was found for an instance.
-const NAMES_MAX: u32 = 10;
+/// The default time that a guest is given to shut down.
+const DEFAULT_SHUTDOWN_TIMEOUT_S: u32 = 60;
+/// Attempts to create an instance whose generated name is taken by a concurrent request.
+const NAME_ATTEMPTS_MAX: u32 = 10;
 
 impl Api {
     /// Creates an instance with its ports, or neither.
@@ -39,13 +39,13 @@ impl Api {
         request: CreateInstanceRequest,
         backup: Option<Manifest>,
     ) -> Result<Stored<InstanceRecord>, Status> {
-        for _ in 0..NAMES_MAX {
-            let name = match self.editor.prospect(&project, &request).await? {
-                LaunchPlan::Made(made) => return self.load_instance(&project, made.instance).await,
+        for _ in 0..NAME_ATTEMPTS_MAX {
+            let name = match self.editor.plan_launch(&project, &request).await? {
+                LaunchPlan::Existing(created) => return self.load_instance(&project, created.instance).await,
                 LaunchPlan::New(name) => name,
             };
             let id = Uuid::now_v7();
-            let nics = self.ports(&project, (id, &name), &request).await?;
+            let nics = self.create_ports(&project, (id, &name), &request).await?;
             let change = CreateInstance {
                 id,
                 request: &request,
@@ -53,20 +53,20 @@ impl Api {
                 nics: nics.clone(),
                 backup: backup.as_ref(),
             };
-            let made = self.editor.launch(&project, &author, &change).await;
-            let needs_ports = match &made {
-                Ok((made, _)) => made.is_new,
-                // It may be there.
+            let result = self.editor.launch(&project, &author, &change).await;
+            let needs_ports = match &result {
+                Ok((created, _)) => created.is_new,
+                // The instance may have been created despite the error.
                 Err(error) => may_have_happened(error),
             };
             if !needs_ports {
-                self.forget_ports(&project, id, &nics).await;
+                self.clean_up_ports(&project, id, &nics).await;
             }
-            match made {
+            match result {
                 Ok((Created { record, is_new: true, .. }, version)) => {
                     return Ok(Stored { project, id, version, record });
                 }
-                Ok((made, _)) => return self.load_instance(&project, made.instance).await,
+                Ok((created, _)) => return self.load_instance(&project, created.instance).await,
                 Err(EditError::Exists { kind: Kind::Instance, .. }) if request.name.is_empty() => {}
                 Err(error) => return Err(error.into()),
             }
@@ -74,13 +74,12 @@ impl Api {
         Err(EditError::Contended.into())
     }
 
-    /// What an earlier request has made.
     async fn load_instance(&self, project: &str, id: Uuid) -> Result<Stored<InstanceRecord>, Status> {
         Ok(self.editor.get(Kind::Instance, project, id).await?)
     }
 
-    /// The ports of a new instance, by its id and name.
-    async fn ports(
+    /// Creates the ports of a new instance.
+    async fn create_ports(
         &self,
         project: &str,
         (id, name): (Uuid, &str),
@@ -92,51 +91,51 @@ impl Api {
         }
     }
 
-    async fn forget_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
+    async fn clean_up_ports(&self, project: &str, instance: Uuid, nics: &[NicRecord]) {
         if let Err(status) = self.networks.delete_ports(project, nics).await {
-            // A machine finds them later.
+            // A node will garbage-collect the ports later.
             tracing::warn!(%instance, why = status.message(), "could not remove the ports of a missing instance");
         }
     }
 
-    /// Changes an instance, and tells of the way to that.
-    async fn order(
+    /// Commits a change to an instance and returns the operation that tracks it.
+    async fn submit_change(
         &self,
         caller: &Caller,
-        Place { project, id }: Place,
-        change: &impl Change<Made = InstanceRecord>,
+        ResourceRef { project, id }: ResourceRef,
+        change: &impl Change<Output = InstanceRecord>,
     ) -> Result<Response<Operation>, Status> {
         let (record, version) = self.editor.edit(&project, &caller.author(), change).await?;
         let stored = match self.editor.get::<InstanceRecord>(Kind::Instance, &project, id).await {
-            // What was so already has the version of an earlier change.
-            Ok(now) if now.record == record => now,
+            // A no-op change leaves the record at its earlier version, so prefer the stored one.
+            Ok(current) if current.record == record => current,
             _ => Stored { project, id, version, record },
         };
-        self.begun(stored).await
+        self.operation_response(stored).await
     }
 
     async fn set_power(
         &self,
         caller: &Caller,
         (project, instance): (&str, &str),
-        order: PowerOrder,
+        action: PowerAction,
     ) -> Result<Response<Operation>, Status> {
-        let place = self.find(caller, project, Kind::Instance, instance).await?;
-        let change = SetPower { id: place.id, order };
-        self.order(caller, place, &change).await
+        let target = self.find(caller, project, Kind::Instance, instance).await?;
+        let change = SetPower { id: target.id, action };
+        self.submit_change(caller, target, &change).await
     }
 
-    /// An instance with the sizes of its disks.
-    async fn whole(&self, stored: Stored<InstanceRecord>) -> Result<Response<Instance>, Status> {
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
+    /// Builds the response for an instance, including its disk sizes.
+    async fn describe_instance(&self, stored: Stored<InstanceRecord>) -> Result<Response<Instance>, Status> {
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
         let disks = stored.record.visible_disks();
         let volumes = disks.map(|disk| self.editor.get(Kind::Volume, &stored.project, disk.volume));
         let volumes: Vec<Result<Stored<VolumeRecord>, EditError>> = join_all(volumes).await;
-        let standing = sight.standing(stored.id, &stored.record);
-        let mut instance = wire::instance(stored, standing);
-        for (shown, volume) in instance.volumes.iter_mut().zip(volumes) {
-            // One that was just deleted has none.
-            shown.size_bytes = volume.map_or(0, |volume| volume.record.size_bytes);
+        let status = observation.instance_status(stored.id, &stored.record);
+        let mut instance = wire::instance(stored, status);
+        for (attachment, volume) in instance.volumes.iter_mut().zip(volumes) {
+            // The volume may have just been deleted.
+            attachment.size_bytes = volume.map_or(0, |volume| volume.record.size_bytes);
         }
         Ok(Response::new(instance))
     }
@@ -152,17 +151,17 @@ impl Instances for Api {
         let mut request = request.into_inner();
         let project = self.projects.resolve(&caller, &request.project).await?;
         let backup = self.backup_to_restore(&caller, &mut request).await?;
-        // Whoever gives up while ports are made leaves none behind.
+        // Run detached, so that a cancelled call does not leak ports.
         let creation = self.clone().create((project, caller.author()), request, backup);
-        let stored = self.errands.run("instance creation", creation.boxed()).await?;
-        self.begun(stored).await
+        let stored = self.detached.run("instance creation", creation.boxed()).await?;
+        self.operation_response(stored).await
     }
 
     async fn get_instance(&self, request: Request<GetInstanceRequest>) -> Result<Response<Instance>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let GetInstanceRequest { project, instance } = request.into_inner();
         let stored = self.get(&caller, &project, (Kind::Instance, &instance)).await?;
-        self.whole(stored).await
+        self.describe_instance(stored).await
     }
 
     async fn list_instances(
@@ -170,17 +169,17 @@ impl Instances for Api {
         request: Request<ListInstancesRequest>,
     ) -> Result<Response<ListInstancesResponse>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let ListInstancesRequest { project, page_size, page_token, machine } = request.into_inner();
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
-        let is_wanted = |record: &InstanceRecord| machine.is_empty() || record.machine == machine;
+        let ListInstancesRequest { project, page_size, page_token, machine: node } = request.into_inner();
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let is_on_node = |record: &InstanceRecord| node.is_empty() || record.machine == node;
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Instance, &project), page, is_wanted).await?;
-        let shown = |stored: Stored<InstanceRecord>| {
-            let standing = sight.standing(stored.id, &stored.record);
-            wire::instance(stored, standing)
+            self.list(&caller, (Kind::Instance, &project), page, is_on_node).await?;
+        let to_proto = |stored: Stored<InstanceRecord>| {
+            let status = observation.instance_status(stored.id, &stored.record);
+            wire::instance(stored, status)
         };
-        let instances = items.into_iter().map(shown).collect();
+        let instances = items.into_iter().map(to_proto).collect();
         Ok(Response::new(ListInstancesResponse { instances, next_page_token }))
     }
 
@@ -190,11 +189,11 @@ impl Instances for Api {
     ) -> Result<Response<Instance>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let Place { project, id } =
+        let ResourceRef { project, id } =
             self.find(&caller, &request.project, Kind::Instance, &request.instance).await?;
         let change = UpdateInstance { id, request: &request };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        self.whole(Stored { project, id, version, record }).await
+        self.describe_instance(Stored { project, id, version, record }).await
     }
 
     async fn delete_instance(
@@ -203,9 +202,9 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteInstanceRequest { project, instance, expected_version } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
-        let change = DeleteInstance { id: place.id, expected: Version(expected_version) };
-        self.order(&caller, place, &change).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let change = DeleteInstance { id: target.id, expected: Version(expected_version) };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn start_instance(
@@ -214,7 +213,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let StartInstanceRequest { project, instance } = request.into_inner();
-        self.set_power(&caller, (&project, &instance), PowerOrder::Start).await
+        self.set_power(&caller, (&project, &instance), PowerAction::Start).await
     }
 
     async fn stop_instance(
@@ -222,9 +221,9 @@ impl Instances for Api {
         request: Request<StopInstanceRequest>,
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let StopInstanceRequest { project, instance, patience_s } = request.into_inner();
-        let order = PowerOrder::Stop { patience_s: patience_s.unwrap_or(TIMEOUT_S) };
-        self.set_power(&caller, (&project, &instance), order).await
+        let StopInstanceRequest { project, instance, patience_s: timeout_s } = request.into_inner();
+        let action = PowerAction::Stop { timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S) };
+        self.set_power(&caller, (&project, &instance), action).await
     }
 
     async fn restart_instance(
@@ -232,9 +231,9 @@ impl Instances for Api {
         request: Request<RestartInstanceRequest>,
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let RestartInstanceRequest { project, instance, patience_s } = request.into_inner();
-        let order = PowerOrder::Restart { patience_s: patience_s.unwrap_or(TIMEOUT_S) };
-        self.set_power(&caller, (&project, &instance), order).await
+        let RestartInstanceRequest { project, instance, patience_s: timeout_s } = request.into_inner();
+        let action = PowerAction::Restart { timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S) };
+        self.set_power(&caller, (&project, &instance), action).await
     }
 
     async fn pause_instance(
@@ -243,7 +242,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let PauseInstanceRequest { project, instance } = request.into_inner();
-        self.set_power(&caller, (&project, &instance), PowerOrder::Pause).await
+        self.set_power(&caller, (&project, &instance), PowerAction::Pause).await
     }
 
     async fn resume_instance(
@@ -252,7 +251,7 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let ResumeInstanceRequest { project, instance } = request.into_inner();
-        self.set_power(&caller, (&project, &instance), PowerOrder::Resume).await
+        self.set_power(&caller, (&project, &instance), PowerAction::Resume).await
     }
 
     async fn move_instance(
@@ -264,12 +263,17 @@ impl Instances for Api {
             MoveMode::Unspecified if request.get_ref().patience_s.is_some() => MoveMode::Restart,
             mode => mode,
         };
-        let MoveInstanceRequest { project, instance, machine, patience_s, .. } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
-        let machine = Some(machine.as_str()).filter(|machine| !machine.is_empty());
-        let change =
-            MoveInstance { id: place.id, machine, mode, patience_s: patience_s.unwrap_or(TIMEOUT_S) };
-        self.order(&caller, place, &change).await
+        let MoveInstanceRequest { project, instance, machine: node, patience_s: timeout_s, .. } =
+            request.into_inner();
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let node = Some(node.as_str()).filter(|node| !node.is_empty());
+        let change = MoveInstance {
+            id: target.id,
+            node,
+            mode,
+            timeout_s: timeout_s.unwrap_or(DEFAULT_SHUTDOWN_TIMEOUT_S),
+        };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn attach_volume(
@@ -278,10 +282,10 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let AttachVolumeRequest { project, instance, volume, device } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
-        let volume = self.editor.id(Kind::Volume, &place.project, &volume).await?;
-        let change = AttachVolume { id: place.id, volume, device };
-        self.order(&caller, place, &change).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let volume = self.editor.resolve_id(Kind::Volume, &target.project, &volume).await?;
+        let change = AttachVolume { id: target.id, volume, device };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn detach_volume(
@@ -290,10 +294,10 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DetachVolumeRequest { project, instance, volume } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
-        let volume = self.editor.id(Kind::Volume, &place.project, &volume).await?;
-        let change = DetachVolume { id: place.id, volume };
-        self.order(&caller, place, &change).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let volume = self.editor.resolve_id(Kind::Volume, &target.project, &volume).await?;
+        let change = DetachVolume { id: target.id, volume };
+        self.submit_change(&caller, target, &change).await
     }
 
     async fn restore_snapshot(
@@ -302,9 +306,9 @@ impl Instances for Api {
     ) -> Result<Response<Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let RestoreSnapshotRequest { project, instance, snapshot } = request.into_inner();
-        let place = self.find(&caller, &project, Kind::Instance, &instance).await?;
-        let snapshot = self.editor.id(Kind::Snapshot, &place.project, &snapshot).await?;
-        let change = RestoreSnapshot { id: place.id, snapshot };
-        self.order(&caller, place, &change).await
+        let target = self.find(&caller, &project, Kind::Instance, &instance).await?;
+        let snapshot = self.editor.resolve_id(Kind::Snapshot, &target.project, &snapshot).await?;
+        let change = RestoreSnapshot { id: target.id, snapshot };
+        self.submit_change(&caller, target, &change).await
     }
 }

@@ -1,4 +1,4 @@
-//! Key pairs: who may log in to instances by SSH. The private halves are nobody's business here.
+//! API handlers for SSH key pairs. Only public keys are stored.
 
 use base64::{
     Engine as _,
@@ -13,7 +13,7 @@ use plasmavmc_proto::v1::{
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     editor::{CreateKeyPair, DeleteKeyPair, Stored},
     metadata::{keys::Kind, records::KeyPairRecord},
@@ -30,7 +30,7 @@ impl KeyPairs for Api {
         let project = self.projects.resolve(&caller, &request.project).await?;
         let change = CreateKeyPair { request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
-        Ok(Response::new(shown(Stored { project, id, version, record })))
+        Ok(Response::new(key_pair_to_proto(Stored { project, id, version, record })))
     }
 
     async fn list_key_pairs(
@@ -42,7 +42,7 @@ impl KeyPairs for Api {
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
             self.list(&caller, (Kind::KeyPair, &project), page, |_: &KeyPairRecord| true).await?;
-        let key_pairs = items.into_iter().map(shown).collect();
+        let key_pairs = items.into_iter().map(key_pair_to_proto).collect();
         Ok(Response::new(ListKeyPairsResponse { key_pairs, next_page_token }))
     }
 
@@ -52,18 +52,18 @@ impl KeyPairs for Api {
     ) -> Result<Response<DeleteKeyPairResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteKeyPairRequest { project, key_pair } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::KeyPair, &key_pair).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::KeyPair, &key_pair).await?;
         self.editor.edit(&project, &caller.author(), &DeleteKeyPair { id }).await?;
         Ok(Response::new(DeleteKeyPairResponse {}))
     }
 }
 
-fn shown(stored: Stored<KeyPairRecord>) -> KeyPair {
+fn key_pair_to_proto(stored: Stored<KeyPairRecord>) -> KeyPair {
     let fingerprint = fingerprint(&stored.record.public_key).unwrap_or_default();
     wire::key_pair(stored, fingerprint)
 }
 
-/// What `ssh-keygen -l` tells of a key as it is in `authorized_keys`.
+/// Returns the fingerprint that `ssh-keygen -l` prints for an `authorized_keys` line.
 fn fingerprint(public_key: &str) -> Option<String> {
     let key = STANDARD.decode(public_key.split_ascii_whitespace().nth(1)?).ok()?;
     Some(format!("SHA256:{}", STANDARD_NO_PAD.encode(Sha256::digest(key))))
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprint_is_that_of_ssh_keygen() {
+    fn fingerprint_matches_ssh_keygen() {
         let key =
             "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOn/ACFTNs4yUz5fju00shcGYc5Du7fwDEdojMhbA6H9 ada@example";
         assert_eq!(fingerprint(key).as_deref(), Some("SHA256:I24eJWXt3i+n7UqqBPyDTajGb+BzlNCOG7O0yUeR7QI"));

@@ -1,4 +1,4 @@
-//! The machines that instances are at.
+//! API handlers for compute nodes and their orphaned volumes.
 
 use photon_records::read;
 use photon_runtime::Action;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::{Api, Caller, wire};
 use crate::{
     deletions,
-    editor::{AdoptVolume, CordonMachine, DiscardVolume, EditError, RemoveMachine},
+    editor::{AdoptVolume, CordonNode, DiscardVolume, EditError, RemoveNode},
     hosts::Host,
     metadata::{
         keys::{self, Kind},
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Machines belong to no project.
+/// Nodes belong to no project.
 const NO_PROJECT: &str = "";
 
 #[tonic::async_trait]
@@ -32,10 +32,10 @@ impl Machines for Api {
         request: Request<ListMachinesRequest>,
     ) -> Result<Response<ListMachinesResponse>, Status> {
         Caller::admit_operator(&request, Action::Read)?;
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
-        let machine =
-            |(name, host): (&String, &Host)| wire::machine(name, host, sight.reported_unix_ms(name));
-        Ok(Response::new(ListMachinesResponse { machines: sight.hosts.iter().map(machine).collect() }))
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let to_proto =
+            |(name, host): (&String, &Host)| wire::node(name, host, observation.reported_unix_ms(name));
+        Ok(Response::new(ListMachinesResponse { machines: observation.hosts.iter().map(to_proto).collect() }))
     }
 
     async fn cordon_machine(
@@ -43,8 +43,8 @@ impl Machines for Api {
         request: Request<CordonMachineRequest>,
     ) -> Result<Response<CordonMachineResponse>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
-        let CordonMachineRequest { machine, is_cancelled } = request.into_inner();
-        let change = CordonMachine { machine, is_cancelled };
+        let CordonMachineRequest { machine: node, is_cancelled } = request.into_inner();
+        let change = CordonNode { node, is_cancelled };
         self.editor.edit(NO_PROJECT, &caller.author(), &change).await?;
         Ok(Response::new(CordonMachineResponse {}))
     }
@@ -54,12 +54,12 @@ impl Machines for Api {
         request: Request<RemoveMachineRequest>,
     ) -> Result<Response<RemoveMachineResponse>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
-        let RemoveMachineRequest { machine } = request.into_inner();
+        let RemoveMachineRequest { machine: node } = request.into_inner();
         let author = caller.author();
-        // What it was to delete goes with it. What is wanted of its instances stays, and so does the machine.
-        deletions::finish((&self.editor, &self.networks), &author, (&machine, u64::MAX)).await?;
-        let change = RemoveMachine { machine };
-        // What it has said of its instances may be more than fits into one change.
+        // Complete the node's pending deletions. Any other instance remains and blocks the removal.
+        deletions::finish((&self.editor, &self.networks), &author, (&node, u64::MAX)).await?;
+        let change = RemoveNode { node };
+        // Deleting the node's instance reports may take several commits.
         while !self.editor.edit(NO_PROJECT, &author, &change).await?.0 {}
         Ok(Response::new(RemoveMachineResponse {}))
     }
@@ -74,15 +74,14 @@ impl Machines for Api {
 
     async fn adopt_volume(&self, request: Request<AdoptVolumeRequest>) -> Result<Response<Volume>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
-        let AdoptVolumeRequest { id, machine, project, name } = request.into_inner();
+        let AdoptVolumeRequest { id, machine: node, project, name } = request.into_inner();
         let id = volume_id(&id)?;
-        let project = match self.editor.home(id).await.map_err(EditError::from)? {
-            Some(home) => home,
+        let project = match self.editor.owning_project(id).await.map_err(EditError::from)? {
+            Some(owner) => owner,
             None => self.projects.resolve(&caller, &project).await?,
         };
-        self.editor
-            .edit(&project, &caller.author(), &AdoptVolume { id, machine: &machine, name: &name })
-            .await?;
+        let change = AdoptVolume { id, machine: &node, name: &name };
+        self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)))
     }
 
@@ -91,10 +90,9 @@ impl Machines for Api {
         request: Request<DiscardVolumeRequest>,
     ) -> Result<Response<DiscardVolumeResponse>, Status> {
         let caller = Caller::admit_operator(&request, Action::Admin)?;
-        let DiscardVolumeRequest { id, machine } = request.into_inner();
-        self.editor
-            .edit(NO_PROJECT, &caller.author(), &DiscardVolume { id: volume_id(&id)?, machine: &machine })
-            .await?;
+        let DiscardVolumeRequest { id, machine: node } = request.into_inner();
+        let change = DiscardVolume { id: volume_id(&id)?, machine: &node };
+        self.editor.edit(NO_PROJECT, &caller.author(), &change).await?;
         Ok(Response::new(DiscardVolumeResponse {}))
     }
 }
@@ -102,21 +100,15 @@ impl Machines for Api {
 impl Api {
     async fn orphans(&self) -> Result<Vec<OrphanVolume>, EditError> {
         let mut orphans = Vec::new();
-        for machine in self.editor.hosts().all().await?.keys() {
-            let (_, found) = read::<OrphansRecord>(self.editor.store(), &keys::orphans(machine))
-                .await?
-                .unwrap_or_default();
-            for (id, size_bytes) in found.volumes {
-                let record = match self.editor.home(id).await? {
+        for node in self.editor.hosts().all().await?.keys() {
+            let (_, report) =
+                read::<OrphansRecord>(self.editor.store(), &keys::orphans(node)).await?.unwrap_or_default();
+            for (id, size_bytes) in report.volumes {
+                let record = match self.editor.owning_project(id).await? {
                     Some(project) => Some(wire::volume(self.editor.get(Kind::Volume, &project, id).await?)),
                     None => None,
                 };
-                orphans.push(OrphanVolume {
-                    id: id.to_string(),
-                    machine: machine.clone(),
-                    size_bytes,
-                    record,
-                });
+                orphans.push(OrphanVolume { id: id.to_string(), machine: node.clone(), size_bytes, record });
             }
         }
         Ok(orphans)

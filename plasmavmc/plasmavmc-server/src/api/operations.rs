@@ -1,4 +1,4 @@
-//! Operations: what is under way with instances.
+//! API handlers for long-running operations on instances.
 
 use std::{future::pending, time::Duration};
 
@@ -18,131 +18,134 @@ use tonic::{Request, Response, Status};
 
 use super::{Api, Caller, wire};
 use crate::{
-    editor::{DeleteInstance, EditError, MoveInstance, PowerOrder, SetPower, Stored},
+    editor::{DeleteInstance, EditError, MoveInstance, PowerAction, SetPower, Stored},
     metadata::{keys::Kind, records::InstanceRecord},
-    spec::{Invalid, quoted},
-    status::{Observation, Operation, Order, Outcome, Remedy},
+    spec::{InvalidField, quoted},
+    status::{CancelAction, Observation, Operation, Outcome, RequestedChange},
 };
 
-/// Between two looks at an operation of which nothing is heard: its machine may be gone, or its time over.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// How often an operation is rechecked without a new report, to detect a dead node or an expired deadline.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Api {
-    /// The operation that leads an instance to what was just changed.
-    pub(super) async fn begun(
+    /// Returns the operation for the change that was just committed.
+    pub(super) async fn operation_response(
         &self,
         stored: Stored<InstanceRecord>,
     ) -> Result<Response<v1::Operation>, Status> {
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
         // A deletion removes the instance's report, which the cache may not have seen yet.
-        let sight = if stored.record.is_going { sight.without_reports() } else { sight };
+        let observation = if stored.record.is_going { observation.without_reports() } else { observation };
         let operation = Operation { instance: stored.id, generation: stored.record.generation };
-        let order = Order::last(&stored.record);
-        Ok(Response::new(shown(operation, Some(&order), stored, &sight)))
+        let order = RequestedChange::latest(&stored.record);
+        Ok(Response::new(operation_to_proto(operation, Some(&order), stored, &observation)))
     }
 
     /// Finds an operation by its id, with its instance.
-    async fn operation(&self, caller: &Caller, id: &str) -> Result<Watched, Status> {
+    async fn find_operation(&self, caller: &Caller, id: &str) -> Result<OperationTracker, Status> {
         let accepted = "an id returned by a call that starts an operation";
         let operation: Operation =
-            id.parse().map_err(|()| EditError::from(Invalid::new("id", quoted(id), accepted)))?;
-        let missing = || Status::not_found(format!("there is no operation {id}; its instance may be gone"));
-        let home = self.editor.home(operation.instance).await.map_err(EditError::from)?;
-        let project = home.filter(|project| caller.sees(project)).ok_or_else(missing)?;
-        let mut watched = Watched { operation, project, machine: String::new(), order: None };
-        match self.look(&mut watched).await? {
-            Some((stored, _)) if stored.record.generation >= operation.generation => Ok(watched),
-            _ => Err(missing()),
+            id.parse().map_err(|()| EditError::from(InvalidField::new("id", quoted(id), accepted)))?;
+        let not_found = || Status::not_found(format!("there is no operation {id}; its instance may be gone"));
+        let owner = self.editor.owning_project(operation.instance).await.map_err(EditError::from)?;
+        let project = owner.filter(|project| caller.sees(project)).ok_or_else(not_found)?;
+        let mut tracker = OperationTracker { operation, project, node: String::new(), order: None };
+        match self.refresh_operation(&mut tracker).await? {
+            Some((stored, _)) if stored.record.generation >= operation.generation => Ok(tracker),
+            _ => Err(not_found()),
         }
     }
 
-    /// The instance of an operation as it is now, and what its machine says. `None`: it is gone.
-    async fn look(
+    /// Reads the operation's instance and the nodes' reports. Returns `None` if the instance has been
+    /// deleted.
+    async fn refresh_operation(
         &self,
-        watched: &mut Watched,
+        tracker: &mut OperationTracker,
     ) -> Result<Option<(Stored<InstanceRecord>, Observation)>, Status> {
-        // In this order, or a machine would be ahead of what is wanted.
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
-        let instance = watched.operation.instance;
-        let found = self.editor.get::<InstanceRecord>(Kind::Instance, &watched.project, instance).await;
-        let stored = match found {
+        // Read the reports first, so that they cannot be newer than the record.
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        let instance = tracker.operation.instance;
+        let result = self.editor.get::<InstanceRecord>(Kind::Instance, &tracker.project, instance).await;
+        let stored = match result {
             Err(EditError::Missing { .. }) => return Ok(None),
-            found => found?,
+            result => result?,
         };
-        watched.machine.clone_from(&stored.record.machine);
-        if watched.order.is_none() {
-            watched.order = watched.operation.order(&stored.record);
+        tracker.node.clone_from(&stored.record.machine);
+        if tracker.order.is_none() {
+            tracker.order = tracker.operation.requested_change(&stored.record);
         }
-        Ok(Some((stored, sight)))
+        Ok(Some((stored, observation)))
     }
 }
 
-/// An operation, and what was found out about it.
+/// An operation and the details learned about it so far.
 #[derive(Debug)]
-struct Watched {
+struct OperationTracker {
     operation: Operation,
     project: String,
-    /// Where its instance is.
-    machine: String,
-    /// What it is for, if somebody has looked before the next change.
-    order: Option<Order>,
+    /// The instance's node.
+    node: String,
+    /// The requested change, if it was read before a later change replaced it.
+    order: Option<RequestedChange>,
 }
 
-impl Watched {
-    async fn now(&mut self, api: &Api) -> Result<v1::Operation, Status> {
-        let found = api.look(self).await?;
-        Ok(match found {
-            Some((stored, sight)) => shown(self.operation, self.order.as_ref(), stored, &sight),
-            None => self.gone(),
+impl OperationTracker {
+    async fn current(&mut self, api: &Api) -> Result<v1::Operation, Status> {
+        let result = api.refresh_operation(self).await?;
+        Ok(match result {
+            Some((stored, observation)) => {
+                operation_to_proto(self.operation, self.order.as_ref(), stored, &observation)
+            }
+            None => self.after_deletion(),
         })
     }
 
-    /// The operation after the end of its instance.
-    fn gone(&self) -> v1::Operation {
-        let known = blank(self.operation, &self.project, self.order.as_ref());
-        if known.kind == "delete" {
-            return v1::Operation { state: OperationState::Done.into(), percent: 100, ..known };
+    /// Returns the operation's final state after its instance has been deleted.
+    fn after_deletion(&self) -> v1::Operation {
+        let base = base_operation(self.operation, &self.project, self.order.as_ref());
+        if base.kind == "delete" {
+            return v1::Operation { state: OperationState::Done.into(), percent: 100, ..base };
         }
         let error = "the instance was deleted".to_owned();
-        v1::Operation { state: OperationState::Superseded.into(), error, ..known }
+        v1::Operation { state: OperationState::Superseded.into(), error, ..base }
     }
 }
 
-/// Somebody who is told how an operation goes on.
-struct Listener {
+/// The state of a `WatchOperation` stream.
+struct OperationWatcher {
     api: Api,
-    watched: Watched,
+    tracker: OperationTracker,
     changes: watch::Receiver<Version>,
-    told: Option<v1::Operation>,
+    last_sent: Option<v1::Operation>,
 }
 
-impl Listener {
-    /// What is new, and the listener, unless it was the last.
+impl OperationWatcher {
+    /// Waits for the next update. Also returns the watcher, unless the update is the last.
     async fn next(mut self) -> (Result<v1::Operation, Status>, Option<Self>) {
         loop {
-            let heard = self.heard();
-            match self.watched.now(&self.api).await {
-                Ok(now) if self.told.as_ref() == Some(&now) => {}
-                Ok(now) => {
-                    let goes_on = now.state() == OperationState::Running;
-                    self.told = Some(now.clone());
-                    return (Ok(now), goes_on.then_some(self));
+            let report_version = self.report_version();
+            match self.tracker.current(&self.api).await {
+                Ok(current) if self.last_sent.as_ref() == Some(&current) => {}
+                Ok(current) => {
+                    let is_running = current.state() == OperationState::Running;
+                    self.last_sent = Some(current.clone());
+                    return (Ok(current), is_running.then_some(self));
                 }
                 Err(status) => return (Err(status), None),
             }
-            // Whatever has woken it, it looks at everything.
-            drop(timeout(LOOK_EVERY, self.changed(heard)).await);
+            // A report and a timeout both lead to a full recheck.
+            drop(timeout(POLL_INTERVAL, self.wait_for_report(report_version)).await);
         }
     }
 
-    /// When the machine has said something of the instance the last time.
-    fn heard(&self) -> Version {
-        self.api.guests.version(&self.watched.machine, self.watched.operation.instance)
+    /// Returns the version of the node's latest report on the instance.
+    fn report_version(&self) -> Version {
+        self.api.guests.version(&self.tracker.node, self.tracker.operation.instance)
     }
 
-    /// Waits until it says something else.
-    async fn changed(&mut self, heard: Version) {
-        while self.heard() == heard {
+    /// Waits until the report's version changes.
+    async fn wait_for_report(&mut self, report_version: Version) {
+        while self.report_version() == report_version {
             if self.changes.changed().await.is_err() {
                 pending::<()>().await;
             }
@@ -159,8 +162,8 @@ impl Operations for Api {
         request: Request<GetOperationRequest>,
     ) -> Result<Response<v1::Operation>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
-        let mut watched = self.operation(&caller, &request.into_inner().id).await?;
-        Ok(Response::new(watched.now(self).await?))
+        let mut tracker = self.find_operation(&caller, &request.into_inner().id).await?;
+        Ok(Response::new(tracker.current(self).await?))
     }
 
     async fn watch_operation(
@@ -169,11 +172,11 @@ impl Operations for Api {
     ) -> Result<Response<Self::WatchOperationStream>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let changes = self.guests.changes();
-        let watched = self.operation(&caller, &request.into_inner().id).await?;
-        let listener = Listener { api: self.clone(), watched, changes, told: None };
-        let next = |listener: Option<Listener>| async move { Some(listener?.next().await) };
-        let news = stream::unfold(Some(listener), next);
-        Ok(Response::new(news.boxed()))
+        let tracker = self.find_operation(&caller, &request.into_inner().id).await?;
+        let watcher = OperationWatcher { api: self.clone(), tracker, changes, last_sent: None };
+        let next = |watcher: Option<OperationWatcher>| async move { Some(watcher?.next().await) };
+        let updates = stream::unfold(Some(watcher), next);
+        Ok(Response::new(updates.boxed()))
     }
 
     async fn cancel_operation(
@@ -181,76 +184,78 @@ impl Operations for Api {
         request: Request<CancelOperationRequest>,
     ) -> Result<Response<v1::Operation>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
-        let mut watched = self.operation(&caller, &request.into_inner().id).await?;
-        let refused =
-            |why: &str| Status::failed_precondition(format!("the operation is not cancelled: {why}"));
-        let (stored, sight) =
-            self.look(&mut watched).await?.ok_or_else(|| refused("its instance is gone"))?;
+        let mut tracker = self.find_operation(&caller, &request.into_inner().id).await?;
+        let cannot_cancel =
+            |reason: &str| Status::failed_precondition(format!("the operation is not cancelled: {reason}"));
+        let (stored, observation) = self
+            .refresh_operation(&mut tracker)
+            .await?
+            .ok_or_else(|| cannot_cancel("its instance is gone"))?;
         let Stored { project, id, version, record } = stored;
-        let standing = sight.standing(id, &record);
-        let Some(order) = watched.operation.order(&record) else {
-            return Err(refused("the instance was changed again since"));
+        let status = observation.instance_status(id, &record);
+        let Some(order) = tracker.operation.requested_change(&record) else {
+            return Err(cannot_cancel("the instance was changed again since"));
         };
-        let outcome = watched.operation.outcome(Some(&order), (&record, &standing), unix_ms());
+        let outcome = tracker.operation.outcome(Some(&order), (&record, &status), unix_ms());
         if outcome != Outcome::Running {
-            return Err(refused("it has ended"));
+            return Err(cannot_cancel("it has ended"));
         }
         let author = caller.author();
-        let (record, version) = match order.remedy(standing.state).map_err(refused)? {
-            Remedy::Delete => {
+        let (record, version) = match order.cancel_action(status.state).map_err(cannot_cancel)? {
+            CancelAction::Delete => {
                 self.editor.edit(&project, &author, &DeleteInstance { id, expected: version }).await?
             }
-            Remedy::Stay => {
+            CancelAction::CancelMove => {
                 let change = MoveInstance {
                     id,
-                    machine: Some(&record.machine),
-                    patience_s: record.patience_s,
+                    node: Some(&record.machine),
+                    timeout_s: record.patience_s,
                     mode: v1::MoveMode::Unspecified,
                 };
                 self.editor.edit(&project, &author, &change).await?
             }
-            Remedy::RunOn => {
-                self.editor.edit(&project, &author, &SetPower { id, order: PowerOrder::Start }).await?
+            CancelAction::KeepRunning => {
+                self.editor.edit(&project, &author, &SetPower { id, action: PowerAction::Start }).await?
             }
         };
-        self.begun(Stored { project, id, version, record }).await
+        self.operation_response(Stored { project, id, version, record }).await
     }
 }
 
-/// An operation of which nothing is known but what it is for.
-fn blank(operation: Operation, project: &str, order: Option<&Order>) -> v1::Operation {
+/// Builds an operation message without state or progress.
+fn base_operation(operation: Operation, project: &str, order: Option<&RequestedChange>) -> v1::Operation {
     v1::Operation {
         id: operation.to_string(),
         project_id: project.to_owned(),
         instance_id: operation.instance.to_string(),
         kind: order.map(|order| order.change.clone()).unwrap_or_default(),
-        started_unix_ms: order.map_or(0, |order| wire::signed(order.began_unix_ms)),
-        deadline_unix_ms: order.map_or(0, |order| wire::signed(order.deadline_unix_ms)),
+        started_unix_ms: order.map_or(0, |order| wire::to_i64(order.began_unix_ms)),
+        deadline_unix_ms: order.map_or(0, |order| wire::to_i64(order.deadline_unix_ms)),
         ..v1::Operation::default()
     }
 }
 
-/// An operation, and the instance that it is about.
-fn shown(
+/// Builds an operation message, including its progress and instance.
+fn operation_to_proto(
     operation: Operation,
-    order: Option<&Order>,
+    order: Option<&RequestedChange>,
     stored: Stored<InstanceRecord>,
-    sight: &Observation,
+    observation: &Observation,
 ) -> v1::Operation {
-    let standing = sight.standing(stored.id, &stored.record);
-    let outcome = operation.outcome(order, (&stored.record, &standing), unix_ms());
-    let known = blank(operation, &stored.project, order);
+    let status = observation.instance_status(stored.id, &stored.record);
+    let outcome = operation.outcome(order, (&stored.record, &status), unix_ms());
+    let base = base_operation(operation, &stored.project, order);
     let (state, percent, phase, error) = match outcome {
         Outcome::Running => {
-            (OperationState::Running, standing.percent.into(), standing.reason.clone(), String::new())
+            (OperationState::Running, status.percent.into(), status.reason.clone(), String::new())
         }
         Outcome::Done => (OperationState::Done, 100, String::new(), String::new()),
-        Outcome::Failed(why) => (OperationState::Failed, 0, String::new(), why),
+        Outcome::Failed(reason) => (OperationState::Failed, 0, String::new(), reason),
         Outcome::Superseded => {
-            let why = format!("superseded by a newer change to the instance: {}", stored.record.change);
-            (OperationState::Superseded, 0, String::new(), why)
+            let reason = format!("superseded by a newer change to the instance: {}", stored.record.change);
+            (OperationState::Superseded, 0, String::new(), reason)
         }
     };
-    let instance = Some(wire::instance(stored, standing));
-    v1::Operation { state: state.into(), percent, phase, error, instance, ..known }
+    let instance = Some(wire::instance(stored, status));
+    v1::Operation { state: state.into(), percent, phase, error, instance, ..base }
 }

@@ -1,6 +1,7 @@
-//! Passes calls on to the process of another machine, where an instance is. It is called as whoever has called this one, and decides itself
-//! what that person may do. Who signs their calls to EC2's API has no token: what they may read, this process asks for by its own
-//! certificate.
+//! Forwards calls to the node that hosts an instance.
+//!
+//! The caller's token is passed on, and the peer authorizes the call itself. EC2 callers have no token, so
+//! their reads are forwarded with this process's own certificate.
 
 use std::{error::Error as _, time::Duration};
 
@@ -20,31 +21,30 @@ use tonic::{
 use super::Api;
 use crate::{editor::EditError, reconciler::Reconciler};
 
-/// A machine that is away keeps nobody waiting for longer.
-const CONNECTED_WITHIN: Duration = Duration::from_secs(3);
-/// What a program has printed, and some more.
-const ANSWER_BYTES_MAX: usize = 36 << 20;
-/// Names the machine that a call was passed on to.
-const MACHINE: &str = "plasmavmc-machine";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Enough for a guest program's output, plus overhead.
+const RESPONSE_BYTES_MAX: usize = 36 << 20;
+/// The metadata key that names the target node of a forwarded call.
+const FORWARDED_TO_HEADER: &str = "plasmavmc-machine";
 
-/// What all machines are called with.
+/// Creates clients for other nodes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Peers {
-    own: ClientTls,
+    tls: ClientTls,
 }
 
-/// What a call brings along for another machine.
+/// The parts of an incoming request that are needed to forward it.
 #[derive(Debug)]
 pub(super) struct PeerCredentials {
     token: Option<Token>,
-    /// It comes from another machine already, which has taken this one for the one of this name.
-    passed_on_to: Option<MetadataValue<Ascii>>,
+    /// The intended node, if the call has already been forwarded once.
+    forwarded_to: Option<MetadataValue<Ascii>>,
 }
 
-/// The process of another machine.
+/// Clients for another node's API.
 #[derive(Debug)]
 pub(super) struct Peer {
-    machine: String,
+    node: String,
     credentials: ClientTls,
     pub(super) consoles: ConsolesClient<InterceptedService<Channel, BearerToken>>,
     pub(super) transfers: TransfersClient<InterceptedService<Channel, BearerToken>>,
@@ -52,93 +52,88 @@ pub(super) struct Peer {
 
 impl Peers {
     pub(crate) fn new(context: &Context) -> Self {
-        Self { own: context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default() }
+        Self { tls: context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default() }
     }
 
-    /// The process of a machine, which is called at a URL.
-    pub(super) fn at(&self, machine: &str, api: &str, papers: PeerCredentials) -> Result<Peer, Status> {
-        // A machine that was called by another one calls nobody else: they would never end.
-        if papers.passed_on_to.is_some() {
-            return Err(Status::unavailable(format!("this is not node {machine}; try again")));
+    /// Connects lazily to the node at the URL `api`.
+    pub(super) fn connect(&self, node: &str, api: &str, caller: PeerCredentials) -> Result<Peer, Status> {
+        // Forward at most once, to prevent loops.
+        if caller.forwarded_to.is_some() {
+            return Err(Status::unavailable(format!("this is not node {node}; try again")));
         }
-        let credentials = match papers.token {
-            Some(token) => ClientTls { identity_pem: None, token: Some(token), ..self.own.clone() },
-            None => self.own.clone(),
+        let credentials = match caller.token {
+            Some(token) => ClientTls { identity_pem: None, token: Some(token), ..self.tls.clone() },
+            None => self.tls.clone(),
         };
-        let away = |error: ClientError| {
-            Status::unavailable(format!("node {machine} cannot be called: {}", chain(&error)))
+        let unavailable = |error: ClientError| {
+            Status::unavailable(format!("node {node} cannot be called: {}", chain(&error)))
         };
-        let endpoint = credentials.endpoint(api).map_err(away)?.connect_timeout(CONNECTED_WITHIN);
+        let endpoint = credentials.endpoint(api).map_err(unavailable)?.connect_timeout(CONNECT_TIMEOUT);
         let consoles = ConsolesClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer())
-            .max_decoding_message_size(ANSWER_BYTES_MAX);
+            .max_decoding_message_size(RESPONSE_BYTES_MAX);
         let transfers = TransfersClient::with_interceptor(endpoint.connect_lazy(), credentials.bearer());
-        Ok(Peer { machine: machine.to_owned(), credentials, consoles, transfers })
+        Ok(Peer { node: node.to_owned(), credentials, consoles, transfers })
     }
 }
 
-/// Who answers for a node.
-pub(super) enum Seat<T> {
-    Here(T),
-    There(Box<Peer>),
+/// Whether a call is handled locally or by a peer.
+pub(super) enum Route<T> {
+    Local(T),
+    Remote(Box<Peer>),
 }
 
 impl Api {
-    pub(super) async fn node(
+    pub(super) async fn route_to_node(
         &self,
-        machine: &str,
-        papers: PeerCredentials,
-    ) -> Result<Seat<Reconciler>, Status> {
-        if let Some(reconciler) =
-            self.reconciler.as_ref().filter(|reconciler| reconciler.machine() == machine)
+        node: &str,
+        caller: PeerCredentials,
+    ) -> Result<Route<Reconciler>, Status> {
+        if let Some(reconciler) = self.reconciler.as_ref().filter(|reconciler| reconciler.node_name() == node)
         {
-            return Ok(Seat::Here(reconciler.clone()));
+            return Ok(Route::Local(reconciler.clone()));
         }
-        let sight = self.guests.sight().await.map_err(EditError::from)?;
-        match sight.hosts.get(machine).filter(|_| sight.has(machine)) {
+        let observation = self.guests.observe().await.map_err(EditError::from)?;
+        match observation.hosts.get(node).filter(|_| observation.is_node_up(node)) {
             Some(host) => {
-                self.peers.at(machine, &host.record.api, papers).map(|peer| Seat::There(Box::new(peer)))
+                self.peers.connect(node, &host.record.api, caller).map(|peer| Route::Remote(Box::new(peer)))
             }
-            None => {
-                Err(Status::unavailable(format!("node {machine} is down, so the instance is unreachable")))
-            }
+            None => Err(Status::unavailable(format!("node {node} is down, so the instance is unreachable"))),
         }
     }
 }
 
 impl PeerCredentials {
-    /// Those of a request.
-    pub(super) fn of<T>(request: &Request<T>) -> Self {
-        let passed_on_to = request.metadata().get(MACHINE).cloned();
-        Self { token: token(request), passed_on_to }
+    pub(super) fn from_request<T>(request: &Request<T>) -> Self {
+        let forwarded_to = request.metadata().get(FORWARDED_TO_HEADER).cloned();
+        Self { token: bearer_token(request), forwarded_to }
     }
 }
 
 impl Peer {
-    /// A request to the machine.
+    /// Builds a request that is marked as forwarded to this peer.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        // A machine's name is letters, digits and the like, so it is always a value.
-        if let Ok(machine) = self.machine.parse() {
-            request.metadata_mut().insert(MACHINE, machine);
+        // Node names are always valid metadata values.
+        if let Ok(node) = self.node.parse() {
+            request.metadata_mut().insert(FORWARDED_TO_HEADER, node);
         }
         request
     }
 
-    /// What the caller is told when the machine does not do it.
-    pub(super) fn refusal(&self, status: &Status) -> Status {
+    /// Converts a forwarded call's error into the status for the original caller.
+    pub(super) fn map_error(&self, status: &Status) -> Status {
         match status.source() {
-            // Nobody there has said this.
+            // A status with a source is a transport error, not a reply from the peer.
             Some(_) => {
-                let why = self.credentials.explain(status);
-                Status::unavailable(format!("node {} does not answer: {why}", self.machine))
+                let reason = self.credentials.explain(status);
+                Status::unavailable(format!("node {} does not answer: {reason}", self.node))
             }
             None => Status::new(status.code(), status.message()),
         }
     }
 }
 
-/// The token of whoever calls, if they have one.
-fn token<T>(request: &Request<T>) -> Option<Token> {
+fn bearer_token<T>(request: &Request<T>) -> Option<Token> {
     let credential = request.metadata().get("authorization")?.to_str().ok()?;
     let (scheme, token) = credential.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.parse().ok()).flatten()

@@ -17,7 +17,7 @@ use crate::{
     backups::LOCAL,
     editor::{CloseProject, EditError, LimitProject},
     quota::{Quota, QuotaUsage},
-    spec::{Invalid, quoted},
+    spec::{InvalidField, quoted},
 };
 
 /// Quotas must stay readable while object storage is down.
@@ -27,22 +27,22 @@ impl Api {
     async fn describe_project(&self, id: String, usage: &QuotaUsage) -> Result<Response<Project>, Status> {
         let backup_mib = timeout(BACKUP_USAGE_TIMEOUT, self.local_backup_mib(&id)).await;
         let backup_mib = backup_mib.ok().and_then(Result::ok);
-        let stock = |quota: Quota| {
-            let (recorded, limit) = usage.of(quota);
+        let to_proto = |quota: Quota| {
+            let (recorded, limit) = usage.usage_and_limit(quota);
             // An unknown usage is omitted rather than shown as zero.
             let used = if quota == Quota::BackupMib { backup_mib? } else { recorded };
             Some(Stock { resource: quota.name().to_owned(), used, limit })
         };
-        let mut stocks: Vec<_> = Quota::ALL.into_iter().filter_map(stock).collect();
+        let mut quotas: Vec<_> = Quota::ALL.into_iter().filter_map(to_proto).collect();
         for quota in self.editor.metadata_quotas(&id, usage).await? {
-            stocks.push(Stock {
+            quotas.push(Stock {
                 resource: quota.kind.name().to_owned(),
                 used: quota.used,
                 limit: quota.limit,
             });
         }
         let name = self.projects.name(&id);
-        Ok(Response::new(Project { id, name, stocks, is_closed: usage.is_closed() }))
+        Ok(Response::new(Project { id, name, stocks: quotas, is_closed: usage.is_closed() }))
     }
 
     async fn local_backup_mib(&self, project: &str) -> Result<u64, Status> {
@@ -50,10 +50,10 @@ impl Api {
     }
 
     /// Fails if any target has backups of the project, or cannot be checked.
-    async fn require_no_backups(&self, project: &str, is_trial: bool) -> Result<(), Status> {
+    async fn require_no_backups(&self, project: &str, is_dry_run: bool) -> Result<(), Status> {
         let local = self.backups.has_local().then(|| LOCAL.to_owned());
         for target in local.into_iter().chain(self.backups.all().await?.into_keys()) {
-            let message = match Box::pin(self.backup_blocker(&target, project, is_trial)).await {
+            let message = match Box::pin(self.backup_blocker(&target, project, is_dry_run)).await {
                 Ok(None) => continue,
                 Ok(Some(blocker)) => blocker,
                 Err(status) if target == LOCAL => return Err(status),
@@ -68,12 +68,12 @@ impl Api {
         Ok(())
     }
 
-    /// Describes the project's backups at a target. Except in a trial, unfinished ones are deleted.
+    /// Describes the project's backups at a target. Deletes unfinished ones, except in a dry run.
     async fn backup_blocker(
         &self,
         target: &str,
         project: &str,
-        is_trial: bool,
+        is_dry_run: bool,
     ) -> Result<Option<String>, Status> {
         let repository = self.backups.open(target).await?;
         let count = repository.manifest_keys(&format!("{project}/")).await?.len();
@@ -85,7 +85,7 @@ impl Api {
                  photon vm backup list --project {name} --target {target}"
             )));
         }
-        if is_trial {
+        if is_dry_run {
             return Ok(None);
         }
         repository.prune_unfinished(project).await?;
@@ -96,8 +96,9 @@ impl Api {
     }
 }
 
-/// Whether it is the id of a project that can be deleted, as it stands in records.
-fn is_id(text: &str) -> bool {
+/// Whether `text` is a project ID in its stored form. The default project, which cannot be deleted, does not
+/// match.
+fn is_deletable_project_id(text: &str) -> bool {
     Uuid::try_parse(text).is_ok_and(|id| id.simple().to_string() == text)
 }
 
@@ -106,8 +107,8 @@ impl Projects for Api {
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {
         let caller = Caller::admit(&request, Action::Read)?;
         let project = self.projects.resolve(&caller, &request.into_inner().project).await?;
-        let held = self.editor.held(&project).await.map_err(EditError::from)?;
-        self.describe_project(project, &held).await
+        let usage = self.editor.quota_usage(&project).await.map_err(EditError::from)?;
+        self.describe_project(project, &usage).await
     }
 
     async fn limit_project(
@@ -121,8 +122,8 @@ impl Projects for Api {
             self.isolation.require("a backup quota").await?;
         }
         let change = LimitProject { limits: &limits };
-        let (held, _) = self.editor.edit(&project, &caller.author(), &change).await?;
-        self.describe_project(project, &held).await
+        let (usage, _) = self.editor.edit(&project, &caller.author(), &change).await?;
+        self.describe_project(project, &usage).await
     }
 
     async fn close_project(
@@ -130,17 +131,18 @@ impl Projects for Api {
         request: Request<CloseProjectRequest>,
     ) -> Result<Response<CloseProjectResponse>, Status> {
         let caller = Caller::admit(&request, Action::Admin)?;
-        let CloseProjectRequest { id, is_trial } = request.into_inner();
-        // The project is not looked up: whether this process knows it already makes no difference.
-        if !is_id(&id) {
+        let CloseProjectRequest { id, is_trial: is_dry_run } = request.into_inner();
+        // Skip the lookup, because this process may not have seen the project yet.
+        if !is_deletable_project_id(&id) {
             let accepted = "the id of a project other than default";
-            return Err(EditError::from(Invalid::new("id", quoted(&id), accepted)).into());
+            return Err(EditError::from(InvalidField::new("id", quoted(&id), accepted)).into());
         }
-        let (author, change) = (caller.author(), CloseProject { is_trial });
+        let author = caller.author();
+        let change = CloseProject { is_dry_run };
         // Instances come first: while one exists, new backups can appear.
-        self.editor.edit(&id, &author, &CloseProject { is_trial: true }).await?;
-        self.require_no_backups(&id, is_trial).await?;
-        // What a project has left may be more than fits into one change.
+        self.editor.edit(&id, &author, &CloseProject { is_dry_run: true }).await?;
+        self.require_no_backups(&id, is_dry_run).await?;
+        // Deleting the project's remaining records may take several commits.
         while !self.editor.edit(&id, &author, &change).await?.0 {}
         Ok(Response::new(CloseProjectResponse {}))
     }

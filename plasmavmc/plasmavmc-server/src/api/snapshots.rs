@@ -1,4 +1,4 @@
-//! Snapshots: what all disks of an instance were at one moment.
+//! API handlers for snapshots: point-in-time captures of all disks of an instance.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     editor::{CreateSnapshot, DeleteSnapshot, Stored},
     metadata::{keys::Kind, records::SnapshotRecord},
@@ -23,7 +23,7 @@ impl Snapshots for Api {
     ) -> Result<Response<Snapshot>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let Place { project, id: instance } =
+        let ResourceRef { project, id: instance } =
             self.find(&caller, &request.project, Kind::Instance, &request.instance).await?;
         let change = CreateSnapshot { instance, request: &request };
         let ((id, record), version) = self.editor.edit(&project, &caller.author(), &change).await?;
@@ -44,12 +44,13 @@ impl Snapshots for Api {
         let ListSnapshotsRequest { project, instance, page_size, page_token } = request.into_inner();
         let instance = match instance.as_str() {
             "" => None,
-            named => Some(self.find(&caller, &project, Kind::Instance, named).await?.id),
+            id_or_name => Some(self.find(&caller, &project, Kind::Instance, id_or_name).await?.id),
         };
-        let is_wanted = |record: &SnapshotRecord| instance.is_none_or(|instance| record.instance == instance);
+        let matches_instance =
+            |record: &SnapshotRecord| instance.is_none_or(|instance| record.instance == instance);
         let page = (page_size, page_token.as_str());
         let Listed { items, next_page_token } =
-            self.list(&caller, (Kind::Snapshot, &project), page, is_wanted).await?;
+            self.list(&caller, (Kind::Snapshot, &project), page, matches_instance).await?;
         let snapshots = items.into_iter().map(wire::snapshot).collect();
         Ok(Response::new(ListSnapshotsResponse { snapshots, next_page_token }))
     }
@@ -60,7 +61,7 @@ impl Snapshots for Api {
     ) -> Result<Response<DeleteSnapshotResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteSnapshotRequest { project, snapshot, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Snapshot, &snapshot).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Snapshot, &snapshot).await?;
         let change = DeleteSnapshot { id, expected: Version(expected_version) };
         let (_, version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteSnapshotResponse { version: version.0 }))

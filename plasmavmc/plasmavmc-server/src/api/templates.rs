@@ -1,4 +1,4 @@
-//! Templates: guests that have booted, and from which instances go on. Machines make them.
+//! API handlers for templates: saved, already booted guests from which instances resume. Nodes build them.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     editor::{CreateTemplate, DeleteTemplate, Stored},
     metadata::{keys::Kind, records::TemplateRecord},
@@ -54,7 +54,7 @@ impl Templates for Api {
     ) -> Result<Response<DeleteTemplateResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteTemplateRequest { project, template, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Template, &template).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Template, &template).await?;
         let change = DeleteTemplate { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteTemplateResponse { version: version.0 }))

@@ -1,4 +1,5 @@
-//! Who gets what answer from a whole process, and how instances live whose machine is played by the test.
+//! Tests of authorization and the instance lifecycle against a complete API server. The tests simulate the
+//! compute node.
 
 mod consoles;
 mod ec2;
@@ -22,62 +23,67 @@ use plasmavmc_proto::{
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use self::node::{MEMBERS, Node};
+use self::node::{MEMBERS, TestServer};
 use crate::metadata::{keys, records::GuestState};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
-const MACHINE: &str = "host-1";
+const NODE_NAME: &str = "host-1";
 const GIB: u64 = 1 << 30;
 
-/// An instance that boots from a volume.
-fn from(volume: &str, name: &str) -> CreateInstanceRequest {
-    let (name, source) = (name.to_owned(), Some(Source::Volume(volume.to_owned())));
+/// Returns a request for an instance that boots from `volume`.
+fn boot_from_volume(volume: &str, name: &str) -> CreateInstanceRequest {
+    let name = name.to_owned();
+    let source = Some(Source::Volume(volume.to_owned()));
     CreateInstanceRequest { name, source, ..CreateInstanceRequest::default() }
 }
 
-fn by<T>(token: &Token, message: T) -> Request<T> {
+fn with_token<T>(token: &Token, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let bearer = format!("Bearer {}", token.expose()).parse().unwrap();
     request.metadata_mut().insert("authorization", bearer);
     request
 }
 
-/// The code and the words of a refusal.
-fn refused<T: std::fmt::Debug>(answered: Result<T, Status>) -> (Code, String) {
-    let status = answered.unwrap_err();
+/// Returns the code and message of a failed call.
+fn unwrap_status<T: std::fmt::Debug>(result: Result<T, Status>) -> (Code, String) {
+    let status = result.unwrap_err();
     (status.code(), status.message().to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_is_refused_to_strangers_and_changes_are_to_viewers() {
-    let node = Node::start().await;
+async fn every_rpc_requires_authentication_and_viewers_cannot_write() {
+    let server = TestServer::start().await;
     let [(viewer, _), ..] = &*MEMBERS;
     let rpcs = rpc_paths(FILE_DESCRIPTOR_SET).unwrap();
     assert_eq!(rpcs.len(), 69, "{rpcs:?}");
     for rpc in rpcs {
         let path = rpc.path();
-        assert_eq!(node.code(&path, None, "").await, Code::Unauthenticated, "{path}");
-        let stranger = Token::generate();
-        assert_eq!(node.code(&path, Some(&stranger), "").await, Code::Unauthenticated, "{path}");
+        assert_eq!(server.status_code(&path, None, "").await, Code::Unauthenticated, "{path}");
+        let unknown_token = Token::generate();
+        assert_eq!(
+            server.status_code(&path, Some(&unknown_token), "").await,
+            Code::Unauthenticated,
+            "{path}"
+        );
         let expected = match rpc.method.as_str() {
             "ListMachines" | "ListOrphanVolumes" => Code::PermissionDenied,
             "GetProject" => Code::Ok,
             // There is no object storage.
             "ListBackups" => Code::FailedPrecondition,
             list if list.starts_with("List") => Code::Ok,
-            // They name nothing.
+            // The request names no resource.
             get if get.starts_with("Get") => Code::InvalidArgument,
             "WatchOperation" | "ReadConsole" => Code::InvalidArgument,
             _ => Code::PermissionDenied,
         };
-        assert_eq!(node.code(&path, Some(viewer), "").await, expected, "{path}");
+        assert_eq!(server.status_code(&path, Some(viewer), "").await, expected, "{path}");
     }
-    node.stop().await;
+    server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_belongs_to_another_project_is_not_there() {
-    let node = Node::start().await;
+async fn other_projects_resources_are_not_found() {
+    let server = TestServer::start().await;
     let [(viewer, _), (editor, _), (other, _)] = &*MEMBERS;
     for rpc in rpc_paths(FILE_DESCRIPTOR_SET).unwrap() {
         let path = rpc.path();
@@ -87,34 +93,36 @@ async fn what_belongs_to_another_project_is_not_there() {
             | "ReceiveVolume" | "ReceiveGuest" | "PutBackupTarget" | "DeleteBackupTarget" | "CloseCopy"
             | "DescribeGuest" => Code::PermissionDenied,
             "ListBackupTargets" => Code::Ok,
-            // They are known by their ids alone.
+            // Operation requests have an ID but no project.
             operation if operation.ends_with("Operation") => Code::InvalidArgument,
-            // It names its project in a message within the first one.
+            // This request's project is in a nested message.
             "ImportImage" => continue,
             _ => Code::NotFound,
         };
-        assert_eq!(node.code(&path, Some(other), "default").await, expected, "{path}");
+        assert_eq!(server.status_code(&path, Some(other), "default").await, expected, "{path}");
     }
-    let begun = node.launch(editor, "web").await;
-    let id = begun.instance_id.as_str();
-    for named in [id, "web"] {
-        assert_eq!(refused(node.instance(other, named).await).0, Code::NotFound);
+    let operation = server.launch(editor, "web").await;
+    let id = operation.instance_id.as_str();
+    for id_or_name in [id, "web"] {
+        assert_eq!(unwrap_status(server.instance(other, id_or_name).await).0, Code::NotFound);
     }
-    assert_eq!(refused(node.watch(other, &begun.id).await).0, Code::NotFound);
-    assert_eq!(refused(node.cancel(other, &begun.id).await).0, Code::NotFound);
-    assert_eq!(refused(node.cancel(viewer, &begun.id).await).0, Code::PermissionDenied);
-    for token in [viewer, editor, &node.admin] {
-        let found = node.instance(token, id).await.unwrap();
-        assert_eq!((found.project_id.as_str(), found.updated_by.as_str()), ("default", "eve"));
+    assert_eq!(unwrap_status(server.watch(other, &operation.id).await).0, Code::NotFound);
+    assert_eq!(unwrap_status(server.cancel(other, &operation.id).await).0, Code::NotFound);
+    assert_eq!(unwrap_status(server.cancel(viewer, &operation.id).await).0, Code::PermissionDenied);
+    for token in [viewer, editor, &server.admin] {
+        let instance = server.instance(token, id).await.unwrap();
+        assert_eq!((instance.project_id.as_str(), instance.updated_by.as_str()), ("default", "eve"));
     }
 
-    // An instance of its own has the same name, and operators find it without its project.
-    let own = node.launch(other, "web").await.instance_id;
-    assert_eq!(node.instance(&node.admin, &own).await.unwrap().project_id, "other");
-    for (token, expected) in [(other, vec![own.as_str()]), (&node.admin, vec![id, own.as_str()])] {
-        let listed = node.instances().list_instances(by(token, v1::ListInstancesRequest::default())).await;
-        let listed = listed.unwrap().into_inner().instances;
-        assert_eq!(listed.iter().map(|instance| instance.id.as_str()).collect::<Vec<_>>(), expected);
+    // The other project can reuse the name, and operators can find its instance without giving the project.
+    let other_id = server.launch(other, "web").await.instance_id;
+    assert_eq!(server.instance(&server.admin, &other_id).await.unwrap().project_id, "other");
+    for (token, expected) in [(other, vec![other_id.as_str()]), (&server.admin, vec![id, other_id.as_str()])]
+    {
+        let response =
+            server.instances().list_instances(with_token(token, v1::ListInstancesRequest::default())).await;
+        let instances = response.unwrap().into_inner().instances;
+        assert_eq!(instances.iter().map(|instance| instance.id.as_str()).collect::<Vec<_>>(), expected);
     }
-    node.stop().await;
+    server.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Long calls that read disks. The node that has the disks answers, with a stream of progress.
+//! Long-running calls that read disks. The node that holds the disks handles the call and streams progress.
 
 use futures::{
     FutureExt as _, StreamExt as _,
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::{
     Api, Caller,
-    peers::{Peer, PeerCredentials, Seat},
+    peers::{Peer, PeerCredentials, Route},
 };
 use crate::{
     editor::{EditError, Stored},
@@ -31,39 +31,36 @@ const UPDATES_QUEUED: usize = 2;
 
 type Updates = BoxStream<'static, Result<TransferUpdate, Status>>;
 
-/// Does work for as long as its caller listens. The last update has the id that it returns.
-fn run<F: Future<Output = Result<Uuid, Status>> + Send + 'static>(
+/// Runs `work` until it finishes or the caller disconnects. The last update carries the resulting ID.
+fn stream_transfer<F: Future<Output = Result<Uuid, Status>> + Send + 'static>(
     work: impl FnOnce(mpsc::Sender<TransferUpdate>) -> F,
 ) -> Response<Updates> {
     let (sender, receiver) = mpsc::channel(UPDATES_QUEUED);
     let work = Box::pin(work(sender.clone()));
     let finish = async move {
-        drop(
-            sender
-                .send(TransferUpdate { result_id: work.await?.to_string(), ..TransferUpdate::default() })
-                .await,
-        );
+        let result_id = work.await?.to_string();
+        drop(sender.send(TransferUpdate { result_id, ..TransferUpdate::default() }).await);
         Ok(())
     };
-    let failure = stream::once(finish).filter_map(|finished| ready(finished.err().map(Err)));
+    let failure = stream::once(finish).filter_map(|result| ready(result.err().map(Err)));
     Response::new(stream::select(ReceiverStream::new(receiver).map(Ok), failure).boxed())
 }
 
-/// Reports progress, unless the caller is behind.
+/// Returns a progress callback, which drops updates while the queue is full.
 fn progress(updates: mpsc::Sender<TransferUpdate>) -> impl Fn(u64, u64) {
     move |done_bytes, total_bytes| {
         drop(updates.try_send(TransferUpdate { done_bytes, total_bytes, ..TransferUpdate::default() }))
     }
 }
 
-fn forwarded(
-    answered: Result<Response<Streaming<TransferUpdate>>, Status>,
+fn relay_response(
+    result: Result<Response<Streaming<TransferUpdate>>, Status>,
     peer: &Peer,
 ) -> Result<Response<Updates>, Status> {
-    Ok(Response::new(answered.map_err(|status| peer.refusal(&status))?.into_inner().boxed()))
+    Ok(Response::new(result.map_err(|status| peer.map_error(&status))?.into_inner().boxed()))
 }
 
-fn location(volume: &VolumeRecord) -> Result<&str, EditError> {
+fn volume_node(volume: &VolumeRecord) -> Result<&str, EditError> {
     volume.machine.as_deref().ok_or(EditError::Precondition("the volume has no data on any node yet"))
 }
 
@@ -78,18 +75,19 @@ impl Transfers for Api {
         &self,
         request: Request<CreateBackupRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
-        let wanted = request.into_inner();
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
+        let request = request.into_inner();
         let instance: Stored<InstanceRecord> =
-            self.get(&caller, &wanted.project, (Kind::Instance, &wanted.instance)).await?;
-        match self.node(&instance.record.machine, papers).await? {
-            Seat::Here(reconciler) => Ok(run(|updates| async move {
+            self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
+        match self.route_to_node(&instance.record.machine, credentials).await? {
+            Route::Local(reconciler) => Ok(stream_transfer(|updates| async move {
                 reconciler
-                    .back_up((&instance.project, instance.id), &wanted.target, None, &progress(updates))
+                    .back_up((&instance.project, instance.id), &request.target, None, &progress(updates))
                     .await
             })),
-            Seat::There(mut peer) => {
-                forwarded(peer.transfers.create_backup(peer.request(wanted)).await, &peer)
+            Route::Remote(mut peer) => {
+                relay_response(peer.transfers.create_backup(peer.request(request)).await, &peer)
             }
         }
     }
@@ -98,18 +96,17 @@ impl Transfers for Api {
         &self,
         request: Request<ExportVolumeRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
-        let wanted = request.into_inner();
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
+        let request = request.into_inner();
         let volume: Stored<VolumeRecord> =
-            self.get(&caller, &wanted.project, (Kind::Volume, &wanted.volume)).await?;
-        match self.node(location(&volume.record)?, papers).await? {
-            Seat::Here(reconciler) => {
-                Ok(run(
-                    |updates| async move { reconciler.export(&volume, &updates).await.map(|()| volume.id) },
-                ))
-            }
-            Seat::There(mut peer) => {
-                forwarded(peer.transfers.export_volume(peer.request(wanted)).await, &peer)
+            self.get(&caller, &request.project, (Kind::Volume, &request.volume)).await?;
+        match self.route_to_node(volume_node(&volume.record)?, credentials).await? {
+            Route::Local(reconciler) => Ok(stream_transfer(|updates| async move {
+                reconciler.export(&volume, &updates).await.map(|()| volume.id)
+            })),
+            Route::Remote(mut peer) => {
+                relay_response(peer.transfers.export_volume(peer.request(request)).await, &peer)
             }
         }
     }
@@ -118,51 +115,57 @@ impl Transfers for Api {
         &self,
         request: Request<CaptureImageRequest>,
     ) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
-        let wanted = request.into_inner();
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
+        let request = request.into_inner();
         let instance: Stored<InstanceRecord> =
-            self.get(&caller, &wanted.project, (Kind::Instance, &wanted.instance)).await?;
-        match self.node(&instance.record.machine, papers).await? {
-            Seat::Here(reconciler) => {
-                let spec =
-                    ImageSpec { name: wanted.name, description: wanted.description, ..ImageSpec::default() };
-                self.ensure_is_wanted(&instance.project, &spec).await?;
-                let (api, id) = (self.clone(), Uuid::now_v7());
-                Ok(run(|updates| async move {
-                    let errands = api.errands.clone();
+            self.get(&caller, &request.project, (Kind::Instance, &request.instance)).await?;
+        match self.route_to_node(&instance.record.machine, credentials).await? {
+            Route::Local(reconciler) => {
+                let spec = ImageSpec {
+                    name: request.name,
+                    description: request.description,
+                    ..ImageSpec::default()
+                };
+                self.precheck_image(&instance.project, &spec).await?;
+                let api = self.clone();
+                let id = Uuid::now_v7();
+                Ok(stream_transfer(|updates| async move {
+                    let detached = api.detached.clone();
                     let capture = async move {
                         let report = progress(updates.clone());
                         let record = tokio::select! {
                             record = reconciler.capture(&instance, (id, &spec), &report) => record,
                             () = updates.closed() => Err(Status::cancelled("the image's receiver has stopped")),
                         };
-                        api.add_image(
-                            (instance.project, caller.author()),
-                            id,
-                            record.inspect_err(|_| api.forget_image(id))?,
-                        )
-                        .await
-                        .map(|_| id)
+                        let record = record.inspect_err(|_| api.discard_image_data(id))?;
+                        api.add_image((instance.project, caller.author()), id, record).await.map(|_| id)
                     };
-                    errands.run("image capture", capture.boxed()).await
+                    detached.run("image capture", capture.boxed()).await
                 }))
             }
-            Seat::There(mut peer) => {
-                forwarded(peer.transfers.capture_image(peer.request(wanted)).await, &peer)
+            Route::Remote(mut peer) => {
+                relay_response(peer.transfers.capture_image(peer.request(request)).await, &peer)
             }
         }
     }
 
     async fn move_volume(&self, request: Request<MoveVolumeRequest>) -> Result<Response<Updates>, Status> {
-        let (papers, caller) = (PeerCredentials::of(&request), Caller::admit(&request, Action::Write)?);
-        let wanted = request.into_inner();
+        let credentials = PeerCredentials::from_request(&request);
+        let caller = Caller::admit(&request, Action::Write)?;
+        let request = request.into_inner();
         let volume: Stored<VolumeRecord> =
-            self.get(&caller, &wanted.project, (Kind::Volume, &wanted.volume)).await?;
-        match self.node(location(&volume.record)?, papers).await? {
-            Seat::Here(reconciler) => Ok(run(|updates| async move {
-                reconciler.move_volume(&volume, &wanted.machine, &progress(updates)).await.map(|()| volume.id)
+            self.get(&caller, &request.project, (Kind::Volume, &request.volume)).await?;
+        match self.route_to_node(volume_node(&volume.record)?, credentials).await? {
+            Route::Local(reconciler) => Ok(stream_transfer(|updates| async move {
+                reconciler
+                    .move_volume(&volume, &request.machine, &progress(updates))
+                    .await
+                    .map(|()| volume.id)
             })),
-            Seat::There(mut peer) => forwarded(peer.transfers.move_volume(peer.request(wanted)).await, &peer),
+            Route::Remote(mut peer) => {
+                relay_response(peer.transfers.move_volume(peer.request(request)).await, &peer)
+            }
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Volumes: disks of instances, and disks that wait for one.
+//! API handlers for volumes, both attached and unattached.
 
 use metadata_store::Version;
 use photon_records::Listed;
@@ -9,7 +9,7 @@ use plasmavmc_proto::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Api, Caller, Place, wire};
+use super::{Api, Caller, ResourceRef, wire};
 use crate::{
     editor::{CreateVolume, DeleteVolume, Stored, UpdateVolume},
     metadata::{keys::Kind, records::VolumeRecord},
@@ -48,7 +48,7 @@ impl Volumes for Api {
     async fn update_volume(&self, request: Request<UpdateVolumeRequest>) -> Result<Response<Volume>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let request = request.into_inner();
-        let Place { project, id } =
+        let ResourceRef { project, id } =
             self.find(&caller, &request.project, Kind::Volume, &request.volume).await?;
         let change = UpdateVolume { id, request: &request };
         let (record, version) = self.editor.edit(&project, &caller.author(), &change).await?;
@@ -61,7 +61,7 @@ impl Volumes for Api {
     ) -> Result<Response<DeleteVolumeResponse>, Status> {
         let caller = Caller::admit(&request, Action::Write)?;
         let DeleteVolumeRequest { project, volume, expected_version } = request.into_inner();
-        let Place { project, id } = self.find(&caller, &project, Kind::Volume, &volume).await?;
+        let ResourceRef { project, id } = self.find(&caller, &project, Kind::Volume, &volume).await?;
         let change = DeleteVolume { id, expected: Version(expected_version) };
         let ((), version) = self.editor.edit(&project, &caller.author(), &change).await?;
         Ok(Response::new(DeleteVolumeResponse { version: version.0 }))

@@ -1,4 +1,4 @@
-//! Records as answers have them.
+//! Converts stored records to protobuf messages.
 
 use plasmavmc_placement::{Domain, Resources, Rule};
 use plasmavmc_proto::v1;
@@ -18,11 +18,14 @@ use crate::{
     status::InstanceStatus,
 };
 
-/// An instance with what it does. The sizes of its disks are in records of their own.
-pub(super) fn instance(stored: Stored<InstanceRecord>, standing: InstanceStatus) -> v1::Instance {
+/// Converts an instance and its status. Disk sizes are left at zero, because they are in the volume records.
+pub(super) fn instance(stored: Stored<InstanceRecord>, status: InstanceStatus) -> v1::Instance {
     let Stored { project, id, version, record } = stored;
     v1::Instance {
-        volumes: record.visible_disks().map(|own| disk(*own, record.devices.get(&own.volume))).collect(),
+        volumes: record
+            .visible_disks()
+            .map(|attached| disk(*attached, record.devices.get(&attached.volume)))
+            .collect(),
         move_mode: match (&record.destination, record.live_move) {
             (None, _) => v1::MoveMode::Unspecified,
             (_, None) => v1::MoveMode::Restart,
@@ -31,7 +34,7 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, standing: InstanceStatus)
         }
         .into(),
         hardware: record.hardware.map(hardware),
-        cdrom_image_id: optional(record.cdrom),
+        cdrom_image_id: id_or_empty(record.cdrom),
         backup_schedule: record.backup_schedule.map(schedule),
         id: id.to_string(),
         project_id: project,
@@ -39,20 +42,20 @@ pub(super) fn instance(stored: Stored<InstanceRecord>, standing: InstanceStatus)
         description: record.description,
         cpus: record.cpus,
         memory_mib: record.memory_mib,
-        image_id: optional(record.image),
+        image_id: id_or_empty(record.image),
         interfaces: record.nics.into_iter().map(nic).collect(),
         power: power(record.power).into(),
-        state: standing.state.into(),
-        reason: standing.reason,
-        state_since_unix_ms: signed(standing.since_unix_ms),
+        state: status.state.into(),
+        reason: status.reason,
+        state_since_unix_ms: to_i64(status.since_unix_ms),
         machine: record.machine,
-        group_id: optional(record.group),
+        group_id: id_or_empty(record.group),
         tags: record.tags.into_iter().collect(),
         generation: record.generation,
-        realized_generation: standing.generation,
+        realized_generation: status.generation,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
-        updated_unix_ms: signed(record.stamp.updated_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
+        updated_unix_ms: to_i64(record.stamp.updated_unix_ms),
         updated_by: record.stamp.updated_by,
         host_name: record.first_boot.host_name,
         recovers: record.recovers,
@@ -82,7 +85,7 @@ fn hardware(hardware: Hardware) -> v1::Hardware {
 fn schedule(
     BackupSchedule { target, interval_s, keep, last_attempt_unix_ms, error }: BackupSchedule,
 ) -> v1::BackupSchedule {
-    v1::BackupSchedule { target, interval_s, keep, last_attempt_unix_ms: signed(last_attempt_unix_ms), error }
+    v1::BackupSchedule { target, interval_s, keep, last_attempt_unix_ms: to_i64(last_attempt_unix_ms), error }
 }
 
 fn power(power: Power) -> v1::Power {
@@ -123,12 +126,12 @@ pub(super) fn volume(stored: Stored<VolumeRecord>) -> v1::Volume {
         name: record.name,
         description: record.description,
         size_bytes: record.size_bytes,
-        image_id: optional(record.image),
-        instance_id: optional(record.instance),
+        image_id: id_or_empty(record.image),
+        instance_id: id_or_empty(record.instance),
         machine: record.machine.unwrap_or_default(),
         tags: record.tags.into_iter().collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
         copies: record.copies.into_iter().collect(),
         zone: record.zone,
         volume_type: record.volume_type,
@@ -153,7 +156,7 @@ pub(super) fn snapshot(stored: Stored<SnapshotRecord>) -> v1::Snapshot {
         state: state.into(),
         error: record.error,
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }
 
@@ -179,11 +182,10 @@ pub(super) fn image(stored: Stored<ImageRecord>) -> v1::Image {
         kernel_arguments: record.kernel_arguments,
         tags: record.tags.into_iter().collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }
 
-/// A key pair with the fingerprint by which people compare it.
 pub(super) fn key_pair(stored: Stored<KeyPairRecord>, fingerprint: String) -> v1::KeyPair {
     let Stored { project, id, record, .. } = stored;
     v1::KeyPair {
@@ -193,7 +195,7 @@ pub(super) fn key_pair(stored: Stored<KeyPairRecord>, fingerprint: String) -> v1
         public_key: record.public_key,
         tags: record.tags.into_iter().collect(),
         fingerprint,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }
 
@@ -215,19 +217,19 @@ pub(super) fn group(stored: Stored<GroupRecord>) -> v1::Group {
         place: place.into(),
         is_soft: record.is_soft,
         instance_ids: record.members.keys().map(Uuid::to_string).collect(),
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }
 
 pub(super) fn template(stored: Stored<TemplateRecord>) -> v1::Template {
     let Stored { project, id, version, record } = stored;
-    let copy = |(machine, TemplateCopy { state, error }): (String, TemplateCopy)| {
+    let copy = |(node, TemplateCopy { state, error }): (String, TemplateCopy)| {
         let state = match state {
             TemplateState::Wanted => v1::TemplateState::Creating,
             TemplateState::Ready => v1::TemplateState::Ready,
             TemplateState::Failed => v1::TemplateState::Failed,
         };
-        v1::TemplateCopy { machine, state: state.into(), error }
+        v1::TemplateCopy { machine: node, state: state.into(), error }
     };
     v1::Template {
         id: id.to_string(),
@@ -240,12 +242,11 @@ pub(super) fn template(stored: Stored<TemplateRecord>) -> v1::Template {
         ready_text: record.ready_text,
         copies: record.copies.into_iter().map(copy).collect(),
         version: version.0,
-        created_unix_ms: signed(record.stamp.created_unix_ms),
+        created_unix_ms: to_i64(record.stamp.created_unix_ms),
     }
 }
 
-/// A machine, which has told how it is at this time.
-pub(super) fn machine(name: &str, host: &Host, reported_unix_ms: u64) -> v1::Machine {
+pub(super) fn node(name: &str, host: &Host, reported_unix_ms: u64) -> v1::Machine {
     v1::Machine {
         name: name.to_owned(),
         zone: host.record.zone.clone(),
@@ -256,7 +257,7 @@ pub(super) fn machine(name: &str, host: &Host, reported_unix_ms: u64) -> v1::Mac
         accelerator_reason: host.record.accelerator_reason.clone(),
         is_cordoned: host.is_cordoned,
         is_dead: host.is_dead,
-        reported_unix_ms: signed(reported_unix_ms),
+        reported_unix_ms: to_i64(reported_unix_ms),
     }
 }
 
@@ -264,10 +265,10 @@ fn resources(Resources { cpus, memory_mib, disk_gib }: Resources) -> v1::Resourc
     v1::Resources { cpus, memory_mib, disk_gib }
 }
 
-fn optional(id: Option<Uuid>) -> String {
+fn id_or_empty(id: Option<Uuid>) -> String {
     id.map(|id| id.to_string()).unwrap_or_default()
 }
 
-pub(super) fn signed(unix_ms: u64) -> i64 {
+pub(super) fn to_i64(unix_ms: u64) -> i64 {
     i64::try_from(unix_ms).unwrap_or(i64::MAX)
 }

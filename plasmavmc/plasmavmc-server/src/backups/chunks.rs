@@ -16,25 +16,27 @@ use uuid::Uuid;
 use super::{ManifestDisk, Repository, repository::CONCURRENCY};
 use crate::{
     copies::hex,
-    images::files::apart,
+    images::files::run_blocking,
     progress::Progress,
     volumes::{CHUNK_BYTES, NbdDisk, StagedVolume},
 };
 
 const CHUNKS_PER_PAGE: usize = 1_024;
-const ZEROS: [u8; 32] = [0; 32];
+const ZERO_DIGEST: [u8; 32] = [0; 32];
 
-/// Half of a digest, which is enough to tell chunks apart. A set of these takes 16 MiB for a TiB.
-pub(super) fn short(digest: &str) -> Option<u128> {
+/// Returns the first 128 bits of a hex digest, which suffice to identify a chunk. A set of these takes 16 MiB
+/// per TiB of data.
+pub(super) fn short_digest(digest: &str) -> Option<u128> {
     u128::from_str_radix(digest.get(..32)?, 16).ok()
 }
 
-/// Stores the chunks of one backup. Its user holds [`Lock::Backup`](super::Lock::Backup).
+/// Uploads the chunks of one backup. The caller must hold [`Lock::Backup`](super::Lock::Backup).
 #[derive(Debug)]
 pub(crate) struct Uploader<'a> {
     repository: &'a Repository,
     instance: Uuid,
-    /// What the target has, in order. It is listed and not remembered, so a lost chunk is sent again.
+    /// The chunks already at the target, sorted. They are listed for each backup, so a lost chunk is uploaded
+    /// again.
     stored: Vec<u128>,
     /// The chunks that this backup adds.
     added: Mutex<BTreeSet<u128>>,
@@ -53,7 +55,7 @@ impl<'a> Uploader<'a> {
     ) -> Result<Self, Status> {
         let used_mib = repository.used_mib(project).await?;
         repository.mark_pending(project, instance).await?;
-        let mut stored = repository.list(&format!("chunks/{instance}/"), short).await?;
+        let mut stored = repository.list(&format!("chunks/{instance}/"), short_digest).await?;
         stored.sort_unstable();
         Ok(Self {
             repository,
@@ -84,7 +86,7 @@ impl<'a> Uploader<'a> {
         let put = |chunk| async move {
             match chunk {
                 Some(data) => self.put(data).await,
-                None => Ok(ZEROS),
+                None => Ok(ZERO_DIGEST),
             }
         };
         let mut digests = chunks.map_ok(put).try_buffered(CONCURRENCY).try_chunks(CHUNKS_PER_PAGE).boxed();
@@ -97,12 +99,13 @@ impl<'a> Uploader<'a> {
 
     /// Stores one chunk unless the target has it, and returns its digest.
     pub(crate) async fn put(&self, data: Vec<u8>) -> Result<[u8; 32], Status> {
-        let (digest, data): ([u8; 32], _) = apart(move || Ok((Sha256::digest(&data).into(), data))).await?;
+        let (digest, data): ([u8; 32], _) =
+            run_blocking(move || Ok((Sha256::digest(&data).into(), data))).await?;
         let name = hex(&digest);
-        if short(&name).map_or(Ok(true), |chunk| self.reserve(chunk))? {
-            let packed = apart(move || zstd::bulk::compress(&data, 1)).await?;
-            self.transferred_bytes.fetch_add(packed.len() as u64, Ordering::Relaxed);
-            self.repository.put(&format!("chunks/{}/{name}", self.instance), packed.into()).await?;
+        if short_digest(&name).map_or(Ok(true), |chunk| self.reserve(chunk))? {
+            let compressed = run_blocking(move || zstd::bulk::compress(&data, 1)).await?;
+            self.transferred_bytes.fetch_add(compressed.len() as u64, Ordering::Relaxed);
+            self.repository.put(&format!("chunks/{}/{name}", self.instance), compressed.into()).await?;
         }
         Ok(digest)
     }
@@ -128,24 +131,23 @@ impl Repository {
     /// Reads a chunk, and verifies it.
     pub(crate) async fn chunk(&self, instance: Uuid, digest: &str) -> Result<Vec<u8>, Status> {
         let key = format!("chunks/{instance}/{digest}");
-        let packed = self.get(&key).await?;
-        match apart(move || {
-            zstd::bulk::decompress(&packed, CHUNK_BYTES).map(|data| (hex(&Sha256::digest(&data)), data))
-        })
-        .await
-        {
-            Ok((found, data)) if found == digest => Ok(data),
+        let compressed = self.get(&key).await?;
+        let decompress = move || {
+            zstd::bulk::decompress(&compressed, CHUNK_BYTES).map(|data| (hex(&Sha256::digest(&data)), data))
+        };
+        match run_blocking(decompress).await {
+            Ok((actual, data)) if actual == digest => Ok(data),
             _ => Err(Status::data_loss(format!("{key} at the backup target is damaged"))),
         }
     }
 
-    /// The chunks of an index page that have data, with their places in it.
+    /// Returns the position and digest of each non-zero chunk in an index page.
     pub(super) async fn page(&self, instance: Uuid, digest: &str) -> Result<Vec<(usize, String)>, Status> {
         let page = self.chunk(instance, digest).await?;
         Ok(page
-            .chunks(ZEROS.len())
+            .chunks(ZERO_DIGEST.len())
             .enumerate()
-            .filter(|(_, digest)| *digest != ZEROS)
+            .filter(|(_, digest)| *digest != ZERO_DIGEST)
             .map(|(index, digest)| (index, hex(digest)))
             .collect())
     }

@@ -1,4 +1,4 @@
-//! Deletes chunks that no backup names, and keeps that apart from backups that are being written, also by other clouds.
+//! Deletes unreferenced chunks. Locks prevent pruning during a backup, even one written by another cloud.
 //!
 //! Each side stores its lock first and then lists the other's, so at least one of them sees the other.
 
@@ -11,14 +11,14 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Repository, chunks::short, repository::CONCURRENCY};
+use super::{Repository, chunks::short_digest, repository::CONCURRENCY};
 use crate::metadata::keys;
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(60);
-/// A lock that is so old was left by a crash.
+/// An older lock is assumed to have been left by a crash.
 const EXPIRY_S: u64 = 600;
 
-/// What a lock is for. Any number of one kind can be held at once.
+/// The kind of a lock. Locks of the same kind do not exclude each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Lock {
     Backup,
@@ -26,24 +26,28 @@ pub(crate) enum Lock {
 }
 
 impl Repository {
-    /// Does work under a lock on an instance's chunks; `None`: one of the other kind is held.
-    pub(crate) async fn locked<T>(
+    /// Runs `work` under a lock on an instance's chunks. Returns `None` if a lock of the other kind is held.
+    pub(crate) async fn with_lock<T>(
         &self,
         instance: Uuid,
         lock: Lock,
         work: impl Future<Output = Result<T, Status>>,
     ) -> Result<Option<T>, Status> {
-        let (own, other) = if lock == Lock::Backup { ("backup", "prune") } else { ("prune", "backup") };
-        let (new_key, others) =
-            (|| format!("locks/{instance}/{own}/{}", Uuid::now_v7()), format!("locks/{instance}/{other}/"));
+        let (own_kind, other_kind) =
+            if lock == Lock::Backup { ("backup", "prune") } else { ("prune", "backup") };
+        let new_key = || format!("locks/{instance}/{own_kind}/{}", Uuid::now_v7());
+        let other_prefix = format!("locks/{instance}/{other_kind}/");
         let mut key = new_key();
         self.put(&key, Bytes::new()).await?;
         let exclusive = async {
-            for id in self.list(&others, keys::id_of).await? {
-                if id.get_timestamp().is_some_and(|made| made.to_unix().0 + EXPIRY_S > unix_ms() / 1_000) {
+            for id in self.list(&other_prefix, keys::id_of).await? {
+                if id
+                    .get_timestamp()
+                    .is_some_and(|created_at| created_at.to_unix().0 + EXPIRY_S > unix_ms() / 1_000)
+                {
                     return Ok(None);
                 }
-                self.delete(&format!("{others}{id}")).await?;
+                self.delete(&format!("{other_prefix}{id}")).await?;
             }
             work.await.map(Some)
         };
@@ -51,48 +55,47 @@ impl Repository {
             loop {
                 sleep(RENEW_INTERVAL).await;
                 let next = new_key();
-                let renewed = async {
+                let renew = async {
                     self.put(&next, Bytes::new()).await?;
                     self.delete(&key).await
                 };
-                timeout(RENEW_INTERVAL, renewed)
+                timeout(RENEW_INTERVAL, renew)
                     .await
                     .map_err(|_elapsed| Status::unavailable("the backup target does not answer"))??;
                 key = next;
             }
         };
-        let done = tokio::select! {
-            done = exclusive => done,
-            failed = renewal => failed,
+        let result = tokio::select! {
+            result = exclusive => result,
+            failure = renewal => failure,
         };
-        // Otherwise it expires.
+        // If this fails, the lock expires.
         drop(self.delete(&key).await);
-        done
+        result
     }
 
-    /// Deletes the unused chunks of an instance. While a backup is being written, that is left to its end. If any manifest or index cannot be read,
-    /// nothing is deleted.
+    /// Deletes an instance's unused chunks. Skipped during a backup, which prunes when it finishes. If any
+    /// manifest or index page cannot be read, nothing is deleted.
     pub(crate) async fn prune(&self, project: &str, instance: Uuid) -> Result<(), Status> {
         let sweep = async {
-            let (mut pages, mut used) = (BTreeSet::new(), BTreeSet::new());
+            let mut pages = BTreeSet::new();
+            let mut used = BTreeSet::new();
             for manifest in self.manifests(&format!("{project}/{instance}/")).await? {
                 for disk in manifest.disks {
-                    used.extend(disk.tpm_state.as_deref().and_then(short));
+                    used.extend(disk.tpm_state.as_deref().and_then(short_digest));
                     pages.extend(disk.pages);
                 }
             }
             for page in pages {
-                used.extend(
-                    self.page(instance, &page)
-                        .await?
-                        .iter()
-                        .filter_map(|(_, digest)| short(digest))
-                        .chain(short(&page)),
-                );
+                let chunks = self.page(instance, &page).await?;
+                used.extend(chunks.iter().filter_map(|(_, digest)| short_digest(digest)));
+                used.extend(short_digest(&page));
             }
-            let folder = format!("chunks/{instance}/");
+            let prefix = format!("chunks/{instance}/");
             let unused = self
-                .list(&folder, |name| (!used.contains(&short(name)?)).then(|| format!("{folder}{name}")))
+                .list(&prefix, |name| {
+                    (!used.contains(&short_digest(name)?)).then(|| format!("{prefix}{name}"))
+                })
                 .await?;
             stream::iter(unused)
                 .map(|key| async move { self.delete(&key).await })
@@ -101,6 +104,6 @@ impl Repository {
                 .await?;
             self.record_usage(project, instance, used.len()).await
         };
-        self.locked(instance, Lock::Prune, Box::pin(sweep)).await.map(drop)
+        self.with_lock(instance, Lock::Prune, Box::pin(sweep)).await.map(drop)
     }
 }

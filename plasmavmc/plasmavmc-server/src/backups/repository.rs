@@ -4,28 +4,28 @@ use std::io;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lightningstor_client::{At, Pages, S3, S3Error, patiently};
+use lightningstor_client::{ObjectRef, Pages, S3, S3Error, with_retries};
 use photon_runtime::errors::chain;
 use tonic::{Code, Status};
 
 use super::{FORMAT, Manifest};
 use crate::{metadata::keys, spec::quoted};
 
-/// No chunk is nearly as large, and no manifest of 16 disks with 64 TiB each is larger.
+/// Far more than a chunk needs, and enough for the manifest of 16 disks of 64 TiB each.
 const OBJECT_BYTES_MAX: u64 = 80 << 20;
-/// Requests that are under way at once.
+/// The maximum number of S3 requests in flight.
 pub(super) const CONCURRENCY: usize = 8;
 
 #[derive(Debug)]
 pub(crate) struct Repository {
     pub(super) s3: S3,
     pub(super) bucket: String,
-    /// Empty, or with a slash at its end.
+    /// Empty, or ends with a slash.
     pub(super) prefix: String,
 }
 
-fn failure(error: S3Error) -> Status {
-    let code = if error.status().is_none() || error.is_passing() {
+fn to_status(error: S3Error) -> Status {
+    let code = if error.status().is_none() || error.is_retryable() {
         Code::Unavailable
     } else {
         Code::FailedPrecondition
@@ -40,46 +40,51 @@ impl Repository {
     pub(super) async fn put(&self, key: &str, data: Bytes) -> Result<(), Status> {
         let key = format!("{}{key}", self.prefix);
         let put = || {
-            let pieces = stream::iter((!data.is_empty()).then(|| Ok(data.clone()))).boxed();
-            self.s3.put(At::new(&self.bucket, &key), Default::default(), data.len() as u64, pieces)
+            let body = stream::iter((!data.is_empty()).then(|| Ok(data.clone()))).boxed();
+            self.s3.put(ObjectRef::new(&self.bucket, &key), Default::default(), data.len() as u64, body)
         };
-        patiently(put).await.map_err(failure)
+        with_retries(put).await.map_err(to_status)
     }
 
     pub(super) async fn get(&self, key: &str) -> Result<Vec<u8>, Status> {
         let key = format!("{}{key}", self.prefix);
         let get = || async {
-            let found = self.s3.open(At::new(&self.bucket, &key), None, None).await?;
-            if found.bytes > OBJECT_BYTES_MAX {
+            let object = self.s3.open(ObjectRef::new(&self.bucket, &key), None, None).await?;
+            if object.bytes > OBJECT_BYTES_MAX {
                 return Err(S3Error::Strange(format!("{key} is too large")));
             }
-            Ok(found.data.try_collect::<Vec<_>>().await.map_err(S3Error::Broken)?.concat())
+            Ok(object.data.try_collect::<Vec<_>>().await.map_err(S3Error::Broken)?.concat())
         };
-        patiently(get).await.map_err(failure)
+        with_retries(get).await.map_err(to_status)
     }
 
     pub(crate) async fn delete(&self, key: &str) -> Result<(), Status> {
-        self.s3.delete(At::new(&self.bucket, &format!("{}{key}", self.prefix))).await.map_err(failure)
+        self.s3
+            .delete(ObjectRef::new(&self.bucket, &format!("{}{key}", self.prefix)))
+            .await
+            .map_err(to_status)
     }
 
-    /// What `keep` makes of each key in a folder. It gets the part behind the folder.
+    /// Lists the keys under `dir` and filter-maps them with `parse`, which receives each key relative to
+    /// `dir`.
     pub(super) async fn list<T>(
         &self,
-        folder: &str,
-        keep: impl Fn(&str) -> Option<T>,
+        dir: &str,
+        parse: impl Fn(&str) -> Option<T>,
     ) -> Result<Vec<T>, Status> {
-        let (folder, mut kept) = (format!("{}{folder}", self.prefix), Vec::new());
-        let mut pages = Pages::new(&self.s3, &self.bucket, &folder, false);
-        while let Some(page) = pages.next().await.map_err(failure)? {
-            kept.extend(page.iter().filter_map(|listed| keep(listed.key.strip_prefix(&folder)?)));
+        let dir = format!("{}{dir}", self.prefix);
+        let mut items = Vec::new();
+        let mut pages = Pages::new(&self.s3, &self.bucket, &dir, false);
+        while let Some(page) = pages.next().await.map_err(to_status)? {
+            items.extend(page.iter().filter_map(|object| parse(object.key.strip_prefix(&dir)?)));
         }
-        Ok(kept)
+        Ok(items)
     }
 
     /// The keys of all manifests, or of those below `<project>/` or `<project>/<instance>/`.
     pub(crate) async fn manifest_keys(&self, scope: &str) -> Result<Vec<String>, Status> {
-        let folder = format!("manifests/{scope}");
-        self.list(&folder, |rest| keys::id_of(rest).map(|_id| format!("{folder}{rest}"))).await
+        let dir = format!("manifests/{scope}");
+        self.list(&dir, |rest| keys::id_of(rest).map(|_id| format!("{dir}{rest}"))).await
     }
 
     pub(crate) async fn manifest(&self, key: &str) -> Result<Manifest, Status> {
@@ -91,30 +96,27 @@ impl Repository {
 
     /// The manifests in a scope, oldest first.
     pub(crate) async fn manifests(&self, scope: &str) -> Result<Vec<Manifest>, Status> {
-        let mut read = stream::iter(self.manifest_keys(scope).await?)
+        let mut reads = stream::iter(self.manifest_keys(scope).await?)
             .map(|key| async move { self.manifest(&key).await })
             .buffer_unordered(CONCURRENCY);
-        let mut all = Vec::new();
-        while let Some(manifest) = read.next().await {
+        let mut manifests = Vec::new();
+        while let Some(manifest) = reads.next().await {
             match manifest {
-                Err(deleted) if deleted.code() == Code::NotFound => {}
-                manifest => all.push(manifest?),
+                Err(status) if status.code() == Code::NotFound => {}
+                manifest => manifests.push(manifest?),
             }
         }
-        all.sort_by_key(|manifest| manifest.id);
-        Ok(all)
+        manifests.sort_by_key(|manifest| manifest.id);
+        Ok(manifests)
     }
 
     /// The manifest with this id in a scope.
     pub(crate) async fn find(&self, scope: &str, id: &str) -> Result<Manifest, Status> {
-        let key =
-            self.manifest_keys(scope).await?.into_iter().find(|key| keys::id_of(key) == id.parse().ok());
-        self.manifest(
-            &key.ok_or_else(|| {
-                Status::not_found(format!("there is no backup {} at this target", quoted(id)))
-            })?,
-        )
-        .await
+        let all_keys = self.manifest_keys(scope).await?;
+        let key = all_keys.into_iter().find(|key| keys::id_of(key) == id.parse().ok());
+        let not_found = || Status::not_found(format!("there is no backup {} at this target", quoted(id)));
+        let key = key.ok_or_else(not_found)?;
+        self.manifest(&key).await
     }
 
     /// Completes a backup whose chunks are stored.
@@ -123,6 +125,6 @@ impl Repository {
     }
 
     pub(super) async fn create_bucket(&self) -> Result<(), Status> {
-        self.s3.create_bucket(&self.bucket).await.map_err(failure)
+        self.s3.create_bucket(&self.bucket).await.map_err(to_status)
     }
 }

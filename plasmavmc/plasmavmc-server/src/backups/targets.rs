@@ -16,7 +16,7 @@ use crate::{
     spec::{self, quoted},
 };
 
-/// The target in the object storage of images.
+/// The built-in target, in the object storage that holds images.
 pub(crate) const LOCAL: &str = "local";
 const TARGETS_MAX: usize = 100;
 
@@ -45,10 +45,10 @@ impl Targets {
             };
             let repository = connect(record, secret_key.expose())?;
             return match repository.list("locks/", keys::id_of).await {
-                Err(missing) if missing.code() == Code::NotFound => {
+                Err(status) if status.code() == Code::NotFound => {
                     repository.create_bucket().await.map(|()| repository)
                 }
-                listed => listed.map(|_locks| repository),
+                listing => listing.map(|_locks| repository),
             };
         }
         let (key, record) = self.find(name).await?;
@@ -63,19 +63,20 @@ impl Targets {
         self.config.images.is_some()
     }
 
-    /// All but [`LOCAL`], by their names.
+    /// Returns all targets except [`LOCAL`], by name.
     pub(crate) async fn all(&self) -> Result<BTreeMap<String, TargetRecord>, EditError> {
         let page = self.store.scan(keys::BACKUP_TARGETS, 0, None).await?;
         page.records
             .iter()
-            .map(|found| Ok((found.key.replace(keys::BACKUP_TARGETS, ""), found.decode()?)))
+            .map(|entry| Ok((entry.key.replace(keys::BACKUP_TARGETS, ""), entry.decode()?)))
             .collect()
     }
 
-    /// Stores a target, if it can be listed.
+    /// Stores a target after checking that its bucket can be listed.
     pub(crate) async fn put(&self, name: &str, mut record: TargetRecord, secret: &str) -> Result<(), Status> {
-        let (name, known) = (spec::host_name(name).map_err(EditError::from)?, self.all().await?);
-        if name == LOCAL || (known.len() >= TARGETS_MAX && !known.contains_key(&name)) {
+        let name = spec::validate_host_name(name).map_err(EditError::from)?;
+        let existing = self.all().await?;
+        if name == LOCAL || (existing.len() >= TARGETS_MAX && !existing.contains_key(&name)) {
             return Err(Status::invalid_argument(format!(
                 "name: at most {TARGETS_MAX} targets are accepted, and {LOCAL} is taken"
             )));
@@ -95,9 +96,9 @@ impl Targets {
     }
 
     async fn find(&self, name: &str) -> Result<(String, TargetRecord), Status> {
-        let found = self.all().await?.remove_entry(&name.to_ascii_lowercase());
+        let entry = self.all().await?.remove_entry(&name.to_ascii_lowercase());
         let (name, record) =
-            found.ok_or_else(|| Status::not_found(format!("there is no backup target {}", quoted(name))))?;
+            entry.ok_or_else(|| Status::not_found(format!("there is no backup target {}", quoted(name))))?;
         Ok((format!("{}{name}", keys::BACKUP_TARGETS), record))
     }
 
@@ -125,8 +126,8 @@ fn connect(record: TargetRecord, secret: &str) -> Result<Repository, Status> {
     let TargetRecord { endpoint, region, bucket, prefix, access_key, ca_pem, .. } = record;
     let account =
         Account { endpoint, region, access_key, secret_key: secret.to_owned(), session_token: None };
-    let trusted = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
-    let s3 = S3::new(account, &trusted);
+    let trust_roots = if ca_pem.is_empty() { Trusted::System } else { Trusted::Pem(ca_pem) };
+    let s3 = S3::new(account, &trust_roots);
     let prefix = prefix.split('/').filter(|part| !part.is_empty()).flat_map(|part| [part, "/"]).collect();
     Ok(Repository { s3: s3.map_err(|error| Status::invalid_argument(error.to_string()))?, bucket, prefix })
 }

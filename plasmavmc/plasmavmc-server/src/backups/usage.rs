@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Repository, chunks::short};
+use super::{Repository, chunks::short_digest};
 
 /// One instance's entries at a target.
 #[derive(Debug, Default)]
@@ -36,7 +36,7 @@ impl Repository {
         for (instance, entries) in self.entries(project).await? {
             let chunks = match entries.cached_chunks() {
                 Some(chunks) => chunks,
-                None => self.list(&format!("chunks/{instance}/"), short).await?.len() as u64,
+                None => self.list(&format!("chunks/{instance}/"), short_digest).await?.len() as u64,
             };
             total = total.saturating_add(chunks);
         }

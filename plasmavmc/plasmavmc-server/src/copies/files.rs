@@ -1,7 +1,8 @@
-//! The files of volumes that this machine has. They are deleted by order alone.
+//! The volume files on this node, which are deleted only on the basis of a deletion record.
 //!
-//! A volume without a record may be one that somebody needs: records are lost, or the database is restored from an older backup. So whoever
-//! deletes a volume, or has it leave a machine, orders that in the same commit, and all other files stay.
+//! A file without a volume record may still be needed: records can be lost, or the database restored from an
+//! older backup. A change that deletes a volume or moves it off a node therefore writes a deletion record in
+//! the same commit, and all other files are kept.
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
@@ -19,85 +20,91 @@ use crate::{
     volumes::Volumes,
 };
 
-/// Orphans that are listed.
+/// The maximum number of orphans that a node publishes.
 const ORPHANS_MAX: usize = 1_000;
 
-/// What is here of volumes. Clones are of the same.
+/// A handle to this node's volume files.
 #[derive(Debug, Clone)]
 pub(super) struct Files {
-    pub(super) machine: Arc<str>,
+    pub(super) node: Arc<str>,
     pub(super) editor: Editor,
     pub(super) volumes: Volumes,
 }
 
 impl Files {
-    /// Deletes the files of a volume if that was ordered, and then the order. `close` ends whoever writes to them.
+    /// Processes a volume's deletion record, if any, and then removes the record. `close` disconnects the
+    /// files' writer.
     pub(super) async fn discard(
         &self,
         volume: Uuid,
         close: impl Future<Output = io::Result<()>> + Send,
     ) -> Result<(), Status> {
-        let Some((version, order)) = self.order(volume).await.map_err(EditError::from)? else {
+        let Some((version, deletion)) = self.deletion_record(volume).await.map_err(EditError::from)? else {
             return Ok(());
         };
-        let is_meant = order.copied_since.is_none_or(|since| self.volumes.is_copied_since(volume, since));
-        // It may have come back since.
-        if !self.is_wanted(volume).await? {
+        let applies_to_file =
+            deletion.copied_since.is_none_or(|since| self.volumes.is_copied_since(volume, since));
+        // The volume may since have moved back to this node.
+        if !self.is_assigned_here(volume).await? {
             close.await?;
-            if is_meant {
+            if applies_to_file {
                 self.dispose(volume).await?;
                 tracing::info!(%volume, "the files of a volume are deleted");
             }
         }
-        let key = keys::deletion(&self.machine, volume);
-        let (compares, writes) = (vec![Compare { key: key.clone(), version }], vec![Write::Delete { key }]);
+        let key = keys::deletion(&self.node, volume);
+        let compares = vec![Compare { key: key.clone(), version }];
+        let writes = vec![Write::Delete { key }];
         let commit = Commit { compares, writes, ..Commit::default() };
         self.editor.store().commit(commit).await.map_err(EditError::from)?;
         Ok(())
     }
 
-    /// The volumes that have files here, though no record says so, and nobody has ordered to delete them. Of those that are `known`, one does.
-    pub(super) async fn unknown(&self, known: &BTreeSet<Uuid>) -> Result<BTreeSet<Uuid>, Status> {
-        let mut unknown = BTreeSet::new();
-        for id in self.volumes.present().await?.difference(known) {
-            // The order comes with the change of the record, so it is looked for afterwards.
-            if !self.is_wanted(*id).await? && self.order(*id).await.map_err(EditError::from)?.is_none() {
-                unknown.insert(*id);
+    /// Returns the volumes that have local files but are neither assigned to this node nor marked for
+    /// deletion. Skips those in `known`.
+    pub(super) async fn find_orphans(&self, known: &BTreeSet<Uuid>) -> Result<BTreeSet<Uuid>, Status> {
+        let mut orphans = BTreeSet::new();
+        for id in self.volumes.list().await?.difference(known) {
+            // Both records change in one commit, so read the deletion record second to avoid a false orphan.
+            if !self.is_assigned_here(*id).await?
+                && self.deletion_record(*id).await.map_err(EditError::from)?.is_none()
+            {
+                orphans.insert(*id);
             }
         }
-        Ok(unknown)
+        Ok(orphans)
     }
 
-    /// The order to delete a volume here, if there is one.
-    async fn order(&self, volume: Uuid) -> Result<Option<(Version, DeletionRecord)>, StoreError> {
-        read(self.editor.store(), &keys::deletion(&self.machine, volume)).await
+    async fn deletion_record(&self, volume: Uuid) -> Result<Option<(Version, DeletionRecord)>, StoreError> {
+        read(self.editor.store(), &keys::deletion(&self.node, volume)).await
     }
 
-    /// Tells operators which volumes are orphans here.
-    pub(super) async fn publish(&self, unknown: &BTreeSet<Uuid>) -> Result<(), EditError> {
-        let (key, store, mut orphans) =
-            (keys::orphans(&self.machine), self.editor.store(), OrphansRecord::default());
-        for id in unknown.iter().take(ORPHANS_MAX) {
+    /// Publishes this node's orphans for operators.
+    pub(super) async fn publish(&self, orphan_ids: &BTreeSet<Uuid>) -> Result<(), EditError> {
+        let key = keys::orphans(&self.node);
+        let store = self.editor.store();
+        let mut orphans = OrphansRecord::default();
+        for id in orphan_ids.iter().take(ORPHANS_MAX) {
             orphans.volumes.insert(*id, self.volumes.size_bytes(*id).await.unwrap_or(0));
         }
-        let (version, before) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
-        if before != orphans {
+        let (version, published) = read::<OrphansRecord>(store, &key).await?.unwrap_or_default();
+        if published != orphans {
             store.compare_and_set(&key, version, metadata_store::encode(&orphans)?).await?;
         }
         Ok(())
     }
 
-    /// Whether the store says that a volume, or a copy of it, is here or is to be.
-    async fn is_wanted(&self, volume: Uuid) -> Result<bool, Status> {
-        let Some(project) = self.editor.home(volume).await.map_err(EditError::from)? else {
+    /// Whether the store assigns the volume, or a current or planned replica, to this node.
+    async fn is_assigned_here(&self, volume: Uuid) -> Result<bool, Status> {
+        let Some(project) = self.editor.owning_project(volume).await.map_err(EditError::from)? else {
             return Ok(false);
         };
         let record = match self.editor.get::<VolumeRecord>(Kind::Volume, &project, volume).await {
             Err(EditError::Missing { .. }) => return Ok(false),
-            found => found?.record,
+            result => result?.record,
         };
-        let mut machines = record.machine.iter().chain(&record.twin).chain(&record.copies);
-        Ok(machines.any(|machine| **machine == *self.machine))
+        let mut nodes = record.machine.iter().chain(&record.twin).chain(&record.copies);
+        Ok(nodes.any(|node| **node == *self.node))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Sends a volume with its snapshots to another node: for each snapshot what differs from the one before, so they share clusters there too.
+//! Sends a volume and its snapshots to another node. Each snapshot is sent as a diff against the previous
+//! one, so they also share clusters at the destination.
 
 use std::future::pending;
 
@@ -16,45 +17,57 @@ use crate::{
     volumes::NbdDisk,
 };
 
-/// qcow2's cluster.
+/// The qcow2 cluster size.
 const BLOCK_BYTES: usize = 64 << 10;
 const BLOCKS_QUEUED: usize = 32;
 
 impl Copies {
-    /// Sends a volume's snapshots to its twin, and with `is_whole` its present content.
+    /// Sends a volume's snapshots to its replica node, followed by its current content if `include_current`
+    /// is set.
     pub(crate) async fn send(
         &self,
-        ways: &Tunnels,
-        (id, twin): (Uuid, &str),
-        is_whole: bool,
+        tunnels: &Tunnels,
+        (id, replica_node): (Uuid, &str),
+        include_current: bool,
         progress: Progress<'_>,
     ) -> Result<(), Status> {
-        let (volumes, (sender, receiver)) = (&self.files.volumes, mpsc::channel(BLOCKS_QUEUED));
+        let volumes = &self.files.volumes;
+        let (sender, receiver) = mpsc::channel(BLOCKS_QUEUED);
         let produce = async move {
             let send = async |message| {
                 if sender.send(message).await.is_err() {
-                    // The call says why it has ended.
+                    // The RPC has finished, so let `try_join!` report its error.
                     pending::<()>().await;
                 }
             };
             send(ReceiveVolumeRequest {
                 volume_id: id.to_string(),
-                machine: self.files.machine.to_string(),
+                machine: self.files.node.to_string(),
                 ..Default::default()
             })
             .await;
-            let states: Vec<_> =
-                volumes.snapshots(id).await?.into_iter().map(Some).chain(is_whole.then_some(None)).collect();
+            let states: Vec<_> = volumes
+                .snapshots(id)
+                .await?
+                .into_iter()
+                .map(Some)
+                .chain(include_current.then_some(None))
+                .collect();
             let mut previous: Option<NbdDisk> = None;
             for (index, snapshot) in (0..).zip(&states) {
                 let mut disk = volumes.read(id, *snapshot).await?;
                 for offset in disk.offsets() {
-                    let before = match previous.as_mut().filter(|previous| offset < previous.size_bytes) {
+                    let old = match previous.as_mut().filter(|previous| offset < previous.size_bytes) {
                         Some(previous) => previous.read(offset).await?,
                         None => None,
                     };
-                    for (at, data) in changed_blocks(before, disk.read(offset).await?) {
-                        send(ReceiveVolumeRequest { offset: offset + at, data, ..Default::default() }).await;
+                    for (block_offset, data) in changed_blocks(old, disk.read(offset).await?) {
+                        send(ReceiveVolumeRequest {
+                            offset: offset + block_offset,
+                            data,
+                            ..Default::default()
+                        })
+                        .await;
                     }
                     progress(index * disk.size_bytes + offset, states.len() as u64 * disk.size_bytes);
                 }
@@ -68,45 +81,46 @@ impl Copies {
             send(ReceiveVolumeRequest { is_complete: true, ..Default::default() }).await;
             Ok(())
         };
-        let mut client = ways.client(twin).await?;
+        let mut client = tunnels.client(replica_node).await?;
         tokio::try_join!(produce, client.receive_volume(ReceiverStream::new(receiver))).map(drop)
     }
 
-    /// The other side of [`Self::send`]. Nothing here changes unless all has arrived.
+    /// The receiving side of [`Self::send`]. Local files are replaced only after the whole volume has
+    /// arrived.
     pub(crate) async fn receive(
         &self,
         id: Uuid,
-        from: &str,
+        source_node: &str,
         mut messages: Streaming<ReceiveVolumeRequest>,
     ) -> Result<(), Status> {
         let volumes = &self.files.volumes;
-        let begun = self.expected(id, from).await?;
-        let mut staged = volumes.stage(id, begun.record.size_bytes).await?;
+        let initial = self.expected_volume(id, source_node).await?;
+        let mut staged = volumes.stage(id, initial.record.size_bytes).await?;
         while let Some(message) = messages.message().await? {
             if !message.data.is_empty() {
                 staged.write(message.offset, &message.data).await?;
             } else if let Ok(snapshot) = message.snapshot_id.parse() {
                 staged.snapshot(snapshot).await?;
             } else if message.is_complete {
-                let _alone = self.turn.lock().await;
-                if self.expected(id, from).await?.version != begun.version {
+                let _guard = self.export_lock.lock().await;
+                if self.expected_volume(id, source_node).await?.version != initial.version {
                     break;
                 }
-                self.hypervisor.end_export(id).await?;
+                self.hypervisor.stop_export(id).await?;
                 self.files.dispose(id).await?;
-                volumes.begin_copy(id, begun.version.0)?;
+                volumes.mark_replica(id, initial.version.0)?;
                 return Ok(volumes.commit(staged).await?);
             }
         }
         Err(Status::aborted("the volume did not arrive whole, or was changed meanwhile"))
     }
 
-    /// The record of a volume, if its copy belongs here and does not count yet.
-    async fn expected(&self, id: Uuid, from: &str) -> Result<Stored<VolumeRecord>, Status> {
+    /// Returns the volume's record, if this node is its replica target and the replica is not yet active.
+    async fn expected_volume(&self, id: Uuid, source_node: &str) -> Result<Stored<VolumeRecord>, Status> {
         let stored: Stored<VolumeRecord> = self.files.editor.find(Kind::Volume, id).await?;
-        let VolumeRecord { machine, twin, copies, .. } = &stored.record;
-        let is_expected = machine.as_deref() == Some(from)
-            && twin.as_deref() == Some(&*self.files.machine)
+        let VolumeRecord { machine: node, twin: replica_node, copies, .. } = &stored.record;
+        let is_expected = node.as_deref() == Some(source_node)
+            && replica_node.as_deref() == Some(&*self.files.node)
             && copies.is_empty();
         if is_expected {
             Ok(stored)
@@ -116,13 +130,18 @@ impl Copies {
     }
 }
 
-/// The blocks in which a chunk differs from what it was, with their offsets. `None` stands for zeros.
-fn changed_blocks(before: Option<Vec<u8>>, now: Option<Vec<u8>>) -> Vec<(u64, Vec<u8>)> {
-    let length = now.as_ref().or(before.as_ref()).map_or(0, Vec::len);
-    let [before, now] = [before, now].map(|data| data.unwrap_or_else(|| vec![0; length]));
-    let mut before = before.chunks(BLOCK_BYTES);
-    let blocks = (0..).step_by(BLOCK_BYTES).zip(now.chunks(BLOCK_BYTES));
-    blocks.filter(|(_, block)| before.next() != Some(block)).map(|(at, block)| (at, block.to_vec())).collect()
+/// Returns the blocks that differ between two versions of a chunk, with their offsets. `None` stands for
+/// zeros.
+fn changed_blocks(old: Option<Vec<u8>>, new: Option<Vec<u8>>) -> Vec<(u64, Vec<u8>)> {
+    let length = new.as_ref().or(old.as_ref()).map_or(0, Vec::len);
+    let old = old.unwrap_or_else(|| vec![0; length]);
+    let new = new.unwrap_or_else(|| vec![0; length]);
+    let mut old = old.chunks(BLOCK_BYTES);
+    let blocks = (0..).step_by(BLOCK_BYTES).zip(new.chunks(BLOCK_BYTES));
+    blocks
+        .filter(|(_, block)| old.next() != Some(block))
+        .map(|(block_offset, block)| (block_offset, block.to_vec()))
+        .collect()
 }
 
 #[cfg(test)]
@@ -130,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_changed_blocks_are_sent_and_erased_ones_too() {
+    fn diff_contains_only_changed_or_zeroed_blocks() {
         let data = [vec![0; BLOCK_BYTES], vec![1; 512]].concat();
         assert_eq!(changed_blocks(None, Some(data.clone())), [(65_536, vec![1; 512])]);
         assert_eq!(changed_blocks(Some(data.clone()), None), [(65_536, vec![0; 512])]);

@@ -1,4 +1,4 @@
-//! Records of one kind, which are found by their ids and by what they belong to. Pure.
+//! A collection of records of one kind, with a secondary index. Pure.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,15 +9,15 @@ use std::{
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
-/// Records that belong to something.
+/// A record with a secondary index key, such as its node.
 pub(crate) trait Grouped {
-    /// What they belong to.
+    /// The index key.
     type Group: Clone + Ord + fmt::Debug;
 
-    /// What this one belongs to, if it does.
+    /// Returns the record's index key, if it has one.
     fn group(&self) -> Option<&Self::Group>;
 
-    /// The same for what belongs to several.
+    /// Returns all index keys. Override this for records with several.
     fn groups(&self) -> impl Iterator<Item = &Self::Group> {
         self.group().into_iter()
     }
@@ -34,8 +34,8 @@ impl<T: Grouped> Records<T> {
         self.all.get(&id)
     }
 
-    /// Those that belong to something, by their ids.
-    pub(crate) fn of(&self, group: &T::Group) -> impl Iterator<Item = (Uuid, &Arc<T>)> {
+    /// Returns the records in a group, ordered by ID.
+    pub(crate) fn in_group(&self, group: &T::Group) -> impl Iterator<Item = (Uuid, &Arc<T>)> {
         let ids = self.groups.get(group).into_iter().flatten();
         ids.filter_map(|id| Some((*id, self.all.get(id)?)))
     }

@@ -1,28 +1,28 @@
-//! Volumes that come to instances and go from them.
+//! Attaching volumes to instances and detaching them.
 
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, hardware::check_devices, transaction::Transaction};
+use super::{Change, EditError, disks::node_mismatch, hardware::check_devices, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
         records::{DiskRecord, InstanceRecord, ReservedRecord, VolumeRecord},
     },
     quota::gib,
-    spec::{self, DISKS_MAX, Invalid, quoted},
+    spec::{self, DISKS_MAX, InvalidField, quoted},
 };
 
-/// Gives a volume that nobody has to an instance. If it has that already, nothing changes.
+/// Attaches an unattached volume to an instance. Idempotent.
 #[derive(Debug)]
 pub(crate) struct AttachVolume {
     pub(crate) id: Uuid,
     pub(crate) volume: Uuid,
-    /// May be empty.
+    /// The device name, or empty for none.
     pub(crate) device: String,
 }
 
 impl Change for AttachVolume {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, volume, .. } = *self;
@@ -33,25 +33,25 @@ impl Change for AttachVolume {
         transaction.ensure_disks_can_change(id, &record).await?;
         if record.visible_disks().count() >= DISKS_MAX {
             let found = format!("one with {DISKS_MAX} volumes");
-            return Err(Invalid::new("instance", found, "one with fewer").into());
+            return Err(InvalidField::new("instance", found, "one with fewer").into());
         }
-        let given = transaction.give(volume, id).await?;
-        match &given.machine {
-            Some(machine) if *machine != record.machine => {
-                return Err(apart(volume, machine, &record.machine));
+        let volume_record = transaction.assign_volume(volume, id).await?;
+        match &volume_record.machine {
+            Some(node) if *node != record.machine => {
+                return Err(node_mismatch(volume, node, &record.machine));
             }
-            Some(_here) => {}
+            Some(_same_node) => {}
             None => {
-                let take = |reserved: &mut ReservedRecord| {
-                    reserved.volumes.insert(volume, gib(given.size_bytes));
+                let add_reservation = |reserved: &mut ReservedRecord| {
+                    reserved.volumes.insert(volume, gib(volume_record.size_bytes));
                 };
-                transaction.reserve(&record.machine, take).await?;
+                transaction.reserve(&record.machine, add_reservation).await?;
             }
         }
         record.disks.push(DiskRecord { volume, ends_with_instance: false });
         check_devices(&record)?;
-        if record.devices.values().any(|taken| *taken == self.device) {
-            return Err(Invalid::new(
+        if record.devices.values().any(|device| *device == self.device) {
+            return Err(InvalidField::new(
                 "device",
                 quoted(&self.device),
                 "a name that no other volume of the instance has",
@@ -59,13 +59,13 @@ impl Change for AttachVolume {
             .into());
         }
         if !self.device.is_empty() {
-            record.devices.insert(volume, spec::text("device", &self.device)?);
+            record.devices.insert(volume, spec::validate_text("device", &self.device)?);
         }
-        transaction.order(id, version, record, "attach")
+        transaction.bump_generation(id, version, record, "attach")
     }
 }
 
-/// Takes a volume from an instance, which does not boot from it.
+/// Detaches a volume other than the boot volume.
 #[derive(Debug)]
 pub(crate) struct DetachVolume {
     pub(crate) id: Uuid,
@@ -73,34 +73,34 @@ pub(crate) struct DetachVolume {
 }
 
 impl Change for DetachVolume {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, volume } = *self;
         let (version, mut record) = transaction.instance(id).await?;
         transaction.ensure_disks_can_change(id, &record).await?;
         if record.detaching.contains(&volume) {
-            return transaction.order(id, version, record, "detach");
+            return transaction.bump_generation(id, version, record, "detach");
         }
-        let is_it = |disk: &DiskRecord| disk.volume == volume;
-        let index = record.disks.iter().position(is_it).ok_or(EditError::NotAttached { volume })?;
+        let is_target = |disk: &DiskRecord| disk.volume == volume;
+        let index = record.disks.iter().position(is_target).ok_or(EditError::NotAttached { volume })?;
         let disk = record.disks.remove(index);
-        // An instance of a kernel boots from none.
+        // An instance that boots a kernel image has no boot volume.
         if (index == 0 && (disk.ends_with_instance || record.image.is_none()))
             || record.firmware_volume() == Some(volume)
         {
-            return Err(EditError::BootsFrom { volume });
+            return Err(EditError::BootVolume { volume });
         }
         if transaction.is_upgraded(&record.machine) {
             record.detaching.insert(volume);
         } else {
             transaction.free_volume(volume, &mut record).await?;
         }
-        transaction.order(id, version, record, "detach")
+        transaction.bump_generation(id, version, record, "detach")
     }
 }
 
-/// Ends a detachment: no guest has the volume open any more. Again, it changes nothing.
+/// Completes a detachment once the guest has closed the volume. Idempotent.
 #[derive(Debug)]
 pub(crate) struct ReleaseVolume {
     pub(crate) id: Uuid,
@@ -108,7 +108,7 @@ pub(crate) struct ReleaseVolume {
 }
 
 impl Change for ReleaseVolume {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut record) = transaction.instance(self.id).await?;
@@ -128,11 +128,11 @@ impl Transaction<'_, '_> {
         instance: &mut InstanceRecord,
     ) -> Result<(), EditError> {
         instance.devices.remove(&volume);
-        let has_data = self.take_back(volume).await?;
+        let has_data = self.unassign_volume(volume).await?;
         if has_data {
             Ok(())
         } else {
-            self.free([(instance.machine.clone(), vec![volume])].into(), None).await
+            self.release_reservations([(instance.machine.clone(), vec![volume])].into(), None).await
         }
     }
 
@@ -144,40 +144,42 @@ impl Transaction<'_, '_> {
                 "disks on SATA are attached and detached while the instance is off; stop it first",
             ));
         }
-        ensure_stays(record)
+        ensure_not_moving(record)
     }
 }
 
-/// Refuses to change the disks of an instance that is on its way: there is room at its destination for those that it had, and they are copied.
-pub(super) fn ensure_stays(record: &InstanceRecord) -> Result<(), EditError> {
+/// Rejects disk changes during a move, because the current disks are already reserved at the destination and
+/// being copied.
+pub(super) fn ensure_not_moving(record: &InstanceRecord) -> Result<(), EditError> {
     if record.destination.is_some() { Err(EditError::Moving) } else { Ok(()) }
 }
 
-/// Notes that the data of a volume is at a machine, which has made it for an instance that is there.
+/// Records that a node has created a volume's file for one of its instances.
 #[derive(Debug)]
-pub(crate) struct PutVolume {
+pub(crate) struct SetVolumeNode {
     pub(crate) id: Uuid,
-    pub(crate) machine: String,
+    pub(crate) node: String,
 }
 
-impl Change for PutVolume {
-    type Made = VolumeRecord;
+impl Change for SetVolumeNode {
+    type Output = VolumeRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
-        let (id, machine) = (self.id, &self.machine);
+        let id = self.id;
+        let node = &self.node;
         let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
         match &record.machine {
-            Some(known) if known == machine => return Ok(record),
-            Some(other) => return Err(apart(id, other, machine)),
+            Some(current) if current == node => return Ok(record),
+            Some(other) => return Err(node_mismatch(id, other, node)),
             None => {}
         }
-        // Without an instance, it has no room there: it was detached meanwhile.
+        // If the volume has been detached in the meantime, it has no reservation on the node.
         let instance = record.instance.ok_or(EditError::NotAttached { volume: id })?;
         let (_, instance): (_, InstanceRecord) = transaction.object(Kind::Instance, instance).await?;
-        if instance.machine != *machine {
-            return Err(apart(id, machine, &instance.machine));
+        if instance.machine != *node {
+            return Err(node_mismatch(id, node, &instance.machine));
         }
-        let record = VolumeRecord { machine: Some(machine.clone()), ..record };
+        let record = VolumeRecord { machine: Some(node.clone()), ..record };
         transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }

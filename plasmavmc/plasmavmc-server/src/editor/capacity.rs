@@ -8,7 +8,7 @@ use plasmavmc_placement::{Machine, PlacementRequest, Resources, place};
 
 use super::{EditError, transaction::Transaction};
 use crate::{
-    hosts::{Found, total},
+    hosts::{NodeChoice, total_reserved},
     metadata::{
         keys,
         records::{HostRecord, ReservedRecord},
@@ -16,18 +16,20 @@ use crate::{
 };
 
 impl Transaction<'_, '_> {
-    /// Chooses a machine for something new, and notes what that takes there.
+    /// Chooses a node and records the new reservation on it.
     ///
-    /// What this process knows of the machines may be old. So the store is asked about the one that is chosen, and about all before none will do.
-    pub(super) async fn settle(
+    /// The node cache may be stale, so the chosen node is verified against the store, and the whole cache is
+    /// refreshed before giving up.
+    pub(super) async fn schedule(
         &mut self,
-        wish: &PlacementRequest<'_>,
-        take: impl FnOnce(&mut ReservedRecord) + Send,
+        request: &PlacementRequest<'_>,
+        add_reservation: impl FnOnce(&mut ReservedRecord) + Send,
     ) -> Result<String, EditError> {
-        let (salt, mut is_refreshed) = (rand::random(), false);
+        let salt = rand::random();
+        let mut is_refreshed = false;
         loop {
-            let Found { machine, version, reserved } = match self.hosts.find(wish, salt).await? {
-                Ok(found) => found,
+            let NodeChoice { node, version, reserved } = match self.hosts.choose_node(request, salt).await? {
+                Ok(choice) => choice,
                 Err(refusals) if is_refreshed => return Err(refusals.into()),
                 Err(_refusals) => {
                     self.hosts.refresh().await?;
@@ -35,62 +37,63 @@ impl Transaction<'_, '_> {
                     continue;
                 }
             };
-            let key = keys::reserved(&machine);
-            let (found, mut record): (_, ReservedRecord) = self.records.read(&key).await?.unwrap_or_default();
-            if total(&record) != reserved {
-                self.hosts.learn(&machine, found, record);
+            let key = keys::reserved(&node);
+            let (reserved_version, mut record): (_, ReservedRecord) =
+                self.records.read(&key).await?.unwrap_or_default();
+            if total_reserved(&record) != reserved {
+                self.hosts.update_reserved(&node, reserved_version, record);
                 continue;
             }
-            take(&mut record);
-            self.records.replace(key, found, &record)?;
-            self.records.keep(keys::host(&machine), version);
-            self.records.keep(keys::cordon(&machine), Version::ABSENT);
-            return Ok(machine);
+            add_reservation(&mut record);
+            self.records.replace(key, reserved_version, &record)?;
+            self.records.require_unchanged(keys::host(&node), version);
+            self.records.require_unchanged(keys::cordon(&node), Version::ABSENT);
+            return Ok(node);
         }
     }
 
-    /// Changes what is taken of a machine by what is there already. If that becomes more, there has to be room for it.
+    /// Changes a node's reservations. Fails if an increase exceeds the node's capacity.
     pub(super) async fn reserve(
         &mut self,
-        machine: &str,
+        node: &str,
         change: impl FnOnce(&mut ReservedRecord) + Send,
     ) -> Result<(), EditError> {
-        let key = keys::reserved(machine);
+        let key = keys::reserved(node);
         let (version, before): (_, ReservedRecord) = self.records.read(&key).await?.unwrap_or_default();
         let mut after = before.clone();
         change(&mut after);
         if after == before {
             return Ok(());
         }
-        let (had, has) = (total(&before), total(&after));
-        let more = Resources {
-            cpus: has.cpus.saturating_sub(had.cpus),
-            memory_mib: has.memory_mib.saturating_sub(had.memory_mib),
-            disk_gib: has.disk_gib.saturating_sub(had.disk_gib),
+        let total_before = total_reserved(&before);
+        let total_after = total_reserved(&after);
+        let additional = Resources {
+            cpus: total_after.cpus.saturating_sub(total_before.cpus),
+            memory_mib: total_after.memory_mib.saturating_sub(total_before.memory_mib),
+            disk_gib: total_after.disk_gib.saturating_sub(total_before.disk_gib),
         };
-        if more != Resources::default() {
-            self.ensure_room(machine, had, more).await?;
+        if additional != Resources::default() {
+            self.ensure_capacity(node, total_before, additional).await?;
         }
         Ok(self.records.replace(key, version, &after)?)
     }
 
-    /// Makes sure that a machine has so much more. Whether it takes new instances makes no difference.
-    async fn ensure_room(
+    /// Checks that a node has the additional resources free. Cordons are ignored.
+    async fn ensure_capacity(
         &mut self,
-        machine: &str,
+        node: &str,
         reserved: Resources,
-        more: Resources,
+        additional: Resources,
     ) -> Result<(), EditError> {
-        let key = keys::host(machine);
-        let missing = || EditError::NoMachine { machine: machine.to_owned() };
-        let (version, host): (_, HostRecord) = read(self.records.store(), &key).await?.ok_or_else(missing)?;
-        let there = Machine { capacity: host.capacity, reserved, ..Machine::default() };
-        place(
-            &BTreeMap::from([(machine.to_owned(), there)]),
-            &PlacementRequest { resources: more, ..PlacementRequest::default() },
-            0,
-        )?;
-        self.records.keep(key, version);
+        let key = keys::host(node);
+        let not_found = || EditError::NodeNotFound { machine: node.to_owned() };
+        let (version, host): (_, HostRecord) =
+            read(self.records.store(), &key).await?.ok_or_else(not_found)?;
+        let candidate = Machine { capacity: host.capacity, reserved, ..Machine::default() };
+        let nodes = BTreeMap::from([(node.to_owned(), candidate)]);
+        let request = PlacementRequest { resources: additional, ..PlacementRequest::default() };
+        place(&nodes, &request, 0)?;
+        self.records.require_unchanged(key, version);
         Ok(())
     }
 }

@@ -1,11 +1,11 @@
-//! Copies of volumes at other machines: where there is room for one, and whether it counts.
+//! Placement of volume replicas, and tracking of which are in sync.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, disks::apart, transaction::Transaction};
+use super::{Change, EditError, disks::node_mismatch, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
@@ -14,67 +14,76 @@ use crate::{
     quota::gib,
 };
 
-/// Finds a machine for the copy of a volume, unless it has one that lives.
+/// Chooses a node for a volume's replica, unless the current one is alive and suitable.
 #[derive(Debug)]
-pub(crate) struct PlaceCopy<'a> {
+pub(crate) struct PlaceReplica<'a> {
     pub(crate) id: Uuid,
-    /// Where the data is.
-    pub(crate) machine: &'a str,
-    /// The machine that has the copies of the instance's other volumes: only where all are, it can be started.
-    pub(crate) near: Option<&'a str>,
+    /// The node that holds the primary copy.
+    pub(crate) node: &'a str,
+    /// The node with the replicas of the instance's other volumes. Failover requires all of them on one node.
+    pub(crate) preferred_node: Option<&'a str>,
 }
 
-impl Change for PlaceCopy<'_> {
-    type Made = VolumeRecord;
+impl Change for PlaceReplica<'_> {
+    type Output = VolumeRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
-        let Self { id, machine, near } = *self;
+        let Self { id, node, preferred_node } = *self;
         let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
-        ensure_is_at(id, &record, machine)?;
+        ensure_on_node(id, &record, node)?;
         let hosts = transaction.hosts.all().await?;
-        let lives = |name: &str| hosts.get(name).is_some_and(|host| !host.is_dead);
-        let is_well = |twin: &String| lives(twin) && near.is_none_or(|near| near == twin || !lives(near));
-        if record.twin.as_ref().is_some_and(is_well) {
+        let is_alive = |name: &str| hosts.get(name).is_some_and(|host| !host.is_dead);
+        let is_suitable = |replica_node: &String| {
+            is_alive(replica_node)
+                && preferred_node
+                    .is_none_or(|preferred_node| preferred_node == replica_node || !is_alive(preferred_node))
+        };
+        if record.twin.as_ref().is_some_and(is_suitable) {
             return Ok(record);
         }
-        let zone = hosts.get(machine).map_or("", |host| host.record.zone.as_str());
-        let others = hosts.iter().filter(|(name, _)| *name != machine);
+        let zone = hosts.get(node).map_or("", |host| host.record.zone.as_str());
+        let others = hosts.iter().filter(|(name, _)| *name != node);
         let others: BTreeSet<String> = others.map(|(name, _)| name.clone()).collect();
-        // Machines of one zone may fail together.
-        let is_away = |name: &&String| hosts.get(*name).is_some_and(|host| host.record.zone != zone);
-        let away = others.iter().filter(is_away).cloned().collect();
-        let near = near.filter(|near| lives(near)).map(str::to_owned).into_iter().collect();
-        let wishes: [BTreeSet<String>; 3] = [near, away, others];
-        let twin = transaction.room_for_copy(id, gib(record.size_bytes), &wishes).await?;
-        if let Some(before) = record.twin.as_ref().filter(|before| **before != twin) {
-            transaction.free([(before.clone(), vec![id])].into(), None).await?;
-            transaction.order_deletion(id, before).await?;
+        // Prefer another zone, because nodes in one zone may fail together.
+        let is_in_other_zone = |name: &&String| hosts.get(*name).is_some_and(|host| host.record.zone != zone);
+        let other_zones = others.iter().filter(is_in_other_zone).cloned().collect();
+        let preferred_node = preferred_node
+            .filter(|preferred_node| is_alive(preferred_node))
+            .map(str::to_owned)
+            .into_iter()
+            .collect();
+        let preferences: [BTreeSet<String>; 3] = [preferred_node, other_zones, others];
+        let replica_node = transaction.schedule_replica(id, gib(record.size_bytes), &preferences).await?;
+        if let Some(previous) = record.twin.as_ref().filter(|previous| **previous != replica_node) {
+            transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;
+            transaction.request_file_deletion(id, previous).await?;
         }
-        let record = VolumeRecord { twin: Some(twin), copies: BTreeSet::new(), ..record };
+        let record = VolumeRecord { twin: Some(replica_node), copies: BTreeSet::new(), ..record };
         transaction.replace((Kind::Volume, id), version, &record)?;
         Ok(record)
     }
 }
 
-/// Says which machine has a copy of a volume with all that is acknowledged, if any has. Only the machine that has the data knows.
+/// Records which replica, if any, has all acknowledged writes. Only the volume's primary node can determine
+/// this.
 #[derive(Debug)]
-pub(crate) struct CountCopy<'a> {
+pub(crate) struct SetInSyncReplica<'a> {
     pub(crate) id: Uuid,
-    pub(crate) machine: &'a str,
-    pub(crate) copy: Option<&'a str>,
+    pub(crate) node: &'a str,
+    pub(crate) replica: Option<&'a str>,
 }
 
-impl Change for CountCopy<'_> {
-    type Made = ();
+impl Change for SetInSyncReplica<'_> {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let Self { id, machine, copy } = *self;
+        let Self { id, node, replica } = *self;
         let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
-        ensure_is_at(id, &record, machine)?;
-        if let Some(copy) = copy.filter(|copy| record.twin.as_deref() != Some(*copy)) {
-            return Err(apart(id, record.twin.as_deref().unwrap_or(machine), copy));
+        ensure_on_node(id, &record, node)?;
+        if let Some(replica) = replica.filter(|replica| record.twin.as_deref() != Some(*replica)) {
+            return Err(node_mismatch(id, record.twin.as_deref().unwrap_or(node), replica));
         }
-        let copies: BTreeSet<String> = copy.map(str::to_owned).into_iter().collect();
+        let copies: BTreeSet<String> = replica.map(str::to_owned).into_iter().collect();
         if copies == record.copies {
             return Ok(());
         }
@@ -82,48 +91,49 @@ impl Change for CountCopy<'_> {
     }
 }
 
-pub(super) fn ensure_is_at(id: Uuid, record: &VolumeRecord, machine: &str) -> Result<(), EditError> {
+pub(super) fn ensure_on_node(id: Uuid, record: &VolumeRecord, node: &str) -> Result<(), EditError> {
     match record.machine.as_deref() {
-        Some(known) if known == machine => Ok(()),
-        other => Err(apart(id, other.unwrap_or_default(), machine)),
+        Some(current) if current == node => Ok(()),
+        other => Err(node_mismatch(id, other.unwrap_or_default(), node)),
     }
 }
 
 impl Transaction<'_, '_> {
-    /// Takes room at a machine of the first of these sets that has one.
-    pub(super) async fn room_for_copy(
+    /// Reserves space for a replica, trying each set of nodes in order.
+    pub(super) async fn schedule_replica(
         &mut self,
         id: Uuid,
         disk_gib: u64,
-        wishes: &[BTreeSet<String>],
+        preferences: &[BTreeSet<String>],
     ) -> Result<String, EditError> {
-        let mut refused = None;
-        for among in wishes.iter().filter(|among| !among.is_empty()) {
+        let mut last_refusals = None;
+        for candidates in preferences.iter().filter(|candidates| !candidates.is_empty()) {
             let resources = Resources { disk_gib, ..Resources::default() };
-            let wish = PlacementRequest { resources, among: Some(among), ..PlacementRequest::default() };
-            let take = |reserved: &mut ReservedRecord| {
+            let request =
+                PlacementRequest { resources, among: Some(candidates), ..PlacementRequest::default() };
+            let add_reservation = |reserved: &mut ReservedRecord| {
                 reserved.volumes.insert(id, disk_gib);
             };
-            match self.settle(&wish, take).await {
-                Err(EditError::NoRoom(why)) => refused = Some(why),
-                settled => return settled,
+            match self.schedule(&request, add_reservation).await {
+                Err(EditError::Unschedulable(refusals)) => last_refusals = Some(refusals),
+                result => return result,
             }
         }
-        Err(refused.map_or(EditError::Alone, EditError::NoRoom))
+        Err(last_refusals.map_or(EditError::NoOtherNode, EditError::Unschedulable))
     }
 
-    /// Gives back the room of volumes, by the machines that have it, and with that what an instance has there.
-    pub(super) async fn free(
+    /// Releases the listed volumes' reservations on each node, and those of `instance` on the same nodes.
+    pub(super) async fn release_reservations(
         &mut self,
         volumes: BTreeMap<String, Vec<Uuid>>,
         instance: Option<Uuid>,
     ) -> Result<(), EditError> {
-        for (machine, volumes) in volumes {
-            let give_back = |reserved: &mut ReservedRecord| {
+        for (node, volumes) in volumes {
+            let release = |reserved: &mut ReservedRecord| {
                 reserved.volumes.retain(|volume, _| !volumes.contains(volume));
                 reserved.instances.retain(|id, _| Some(*id) != instance);
             };
-            self.reserve(&machine, give_back).await?;
+            self.reserve(&node, release).await?;
         }
         Ok(())
     }

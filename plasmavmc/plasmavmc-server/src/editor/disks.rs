@@ -1,4 +1,4 @@
-//! Disks on their way to an instance, and back.
+//! Creating, assigning and releasing the volumes of instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,17 +15,17 @@ use crate::{
         records::{DeletionRecord, DiskRecord, Format, HostRecord, ImageRecord, VolumeRecord},
     },
     quota::{Quota, gib},
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 /// The disks of a new instance.
 #[derive(Debug, Default)]
 pub(super) struct Disks {
     pub(super) records: Vec<DiskRecord>,
-    /// The sizes of those that have no room anywhere yet.
+    /// The sizes of the volumes that have no reservation yet.
     pub(super) new_gib: BTreeMap<Uuid, u64>,
-    /// Where the data of the others is, by one of them.
-    data: Option<(Uuid, String)>,
+    /// One volume that already has data, and the node that all such volumes must be on.
+    pinned_by: Option<(Uuid, String)>,
     /// Where the UEFI variables are restored from.
     pub(super) firmware_backup: Option<BackupDisk>,
 }
@@ -38,38 +38,42 @@ impl Disks {
         ends_with_instance: bool,
     ) -> Result<(), EditError> {
         self.records.push(DiskRecord { volume, ends_with_instance });
-        match (&record.machine, &self.data) {
+        match (&record.machine, &self.pinned_by) {
             (None, _) => {
                 self.new_gib.insert(volume, gib(record.size_bytes));
             }
-            (Some(machine), Some((_, other))) if machine != other => {
-                return Err(apart(volume, machine, other));
+            (Some(node), Some((_, other))) if node != other => {
+                return Err(node_mismatch(volume, node, other));
             }
-            (Some(machine), _) => self.data = Some((volume, machine.clone())),
+            (Some(node), _) => self.pinned_by = Some((volume, node.clone())),
         }
         Ok(())
     }
 
-    /// The only machine that will do, if there is one.
-    pub(super) fn machine<'a>(&'a self, wanted: Option<&'a str>) -> Result<Option<&'a str>, EditError> {
-        match (&self.data, wanted) {
-            (Some((volume, machine)), Some(wanted)) if machine != wanted => {
-                Err(apart(*volume, machine, wanted))
+    /// Returns the node required by the request or by existing data, if any.
+    pub(super) fn required_node<'a>(
+        &'a self,
+        requested: Option<&'a str>,
+    ) -> Result<Option<&'a str>, EditError> {
+        match (&self.pinned_by, requested) {
+            (Some((volume, node)), Some(requested)) if node != requested => {
+                Err(node_mismatch(*volume, node, requested))
             }
-            (Some((_, machine)), _) => Ok(Some(machine)),
-            (None, wanted) => Ok(wanted),
+            (Some((_, node)), _) => Ok(Some(node)),
+            (None, requested) => Ok(requested),
         }
     }
 }
 
-/// An instance cannot be at two machines.
-pub(super) fn apart(volume: Uuid, machine: &str, other: &str) -> EditError {
-    EditError::Apart { volume, machine: machine.to_owned(), other: other.to_owned() }
+/// Returns the error for a volume that is on a different node than its instance.
+pub(super) fn node_mismatch(volume: Uuid, node: &str, other: &str) -> EditError {
+    EditError::VolumeOnOtherNode { volume, machine: node.to_owned(), other: other.to_owned() }
 }
 
 impl Transaction<'_, '_> {
-    /// Puts the disks of a new instance together: the one that it boots from is made of its image, the others are there.
-    pub(super) async fn disks(
+    /// Assembles a new instance's disks: creates volumes from its image or backup, and attaches existing
+    /// ones.
+    pub(super) async fn prepare_disks(
         &mut self,
         instance: Uuid,
         request: &CreateInstanceRequest,
@@ -77,7 +81,7 @@ impl Transaction<'_, '_> {
         backup: Option<&Manifest>,
     ) -> Result<Disks, EditError> {
         let mut disks = Disks::default();
-        if let Some(size_bytes) = spec::disk(request.disk_bytes, image.map(|(_, record)| record))? {
+        if let Some(size_bytes) = spec::boot_disk_size(request.disk_bytes, image.map(|(_, record)| record))? {
             let image = image.filter(|(_, record)| record.format != Format::Iso).map(|(id, _)| *id);
             let volume =
                 VolumeRecord { size_bytes, image, instance: Some(instance), ..VolumeRecord::default() };
@@ -105,16 +109,16 @@ impl Transaction<'_, '_> {
                 disks.push(id, &volume, disk.ends_with_instance)?;
             }
         }
-        let boots_from = match &request.source {
-            Some(Source::Volume(named)) => Some(named),
+        let boot_volume = match &request.source {
+            Some(Source::Volume(id_or_name)) => Some(id_or_name),
             _ => None,
         };
-        for named in boots_from.into_iter().chain(&request.volumes) {
-            let id = self.id(Kind::Volume, named).await?;
+        for id_or_name in boot_volume.into_iter().chain(&request.volumes) {
+            let id = self.resolve_id(Kind::Volume, id_or_name).await?;
             if disks.records.iter().any(|disk| disk.volume == id) {
-                return Err(Invalid::new("volumes", quoted(named), "each volume once").into());
+                return Err(InvalidField::new("volumes", quoted(id_or_name), "each volume once").into());
             }
-            let volume = self.give(id, instance).await?;
+            let volume = self.assign_volume(id, instance).await?;
             disks.push(id, &volume, false)?;
         }
         Ok(disks)
@@ -134,18 +138,23 @@ impl Transaction<'_, '_> {
         record: VolumeRecord,
     ) -> Result<(Uuid, VolumeRecord), EditError> {
         let record = VolumeRecord { stamp: self.stamp(), ..record };
-        self.held.gain(Quota::Volumes, 1)?;
-        self.held.gain(Quota::VolumeGib, gib(record.size_bytes))?;
+        self.usage.allocate(Quota::Volumes, 1)?;
+        self.usage.allocate(Quota::VolumeGib, gib(record.size_bytes))?;
         self.rename(Kind::Volume, id, "", &record.name).await?;
         if let Some(image) = record.image {
-            self.bind(image, id)?;
+            self.add_image_reference(image, id)?;
         }
         self.add(Kind::Volume, id, &record)?;
         Ok((id, record))
     }
 
-    /// Gives a volume that nobody has to an instance. Only the machine that has run its last guest knew whether a copy has all of it, so none counts.
-    pub(super) async fn give(&mut self, id: Uuid, instance: Uuid) -> Result<VolumeRecord, EditError> {
+    /// Assigns an unattached volume to an instance. Replicas are marked out of sync, because only the
+    /// previous guest's node knew their state.
+    pub(super) async fn assign_volume(
+        &mut self,
+        id: Uuid,
+        instance: Uuid,
+    ) -> Result<VolumeRecord, EditError> {
         let (version, before): (_, VolumeRecord) = self.object(Kind::Volume, id).await?;
         if let Some(other) = before.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", other));
@@ -156,8 +165,8 @@ impl Transaction<'_, '_> {
         Ok(record)
     }
 
-    /// Takes a volume back from the instance that has it; returns whether there is data of it somewhere.
-    pub(super) async fn take_back(&mut self, id: Uuid) -> Result<bool, EditError> {
+    /// Unassigns a volume from its instance. Returns whether the volume has data on a node.
+    pub(super) async fn unassign_volume(&mut self, id: Uuid) -> Result<bool, EditError> {
         let (version, before): (_, VolumeRecord) = self.object(Kind::Volume, id).await?;
         let stamp = self.restamp(&before.stamp);
         let record = VolumeRecord { instance: None, stamp, ..before };
@@ -165,40 +174,41 @@ impl Transaction<'_, '_> {
         Ok(record.machine.is_some())
     }
 
-    /// Has a machine delete the files of a volume, unless that is there again by then. No machine does so by itself.
-    pub(super) async fn order_deletion(&mut self, id: Uuid, machine: &str) -> Result<(), EditError> {
-        self.put_deletion(id, machine, &DeletionRecord { copied_since: None }).await
+    /// Writes the deletion record without which a node never deletes a volume's files. The node ignores it if
+    /// the volume has moved back.
+    pub(super) async fn request_file_deletion(&mut self, id: Uuid, node: &str) -> Result<(), EditError> {
+        self.put_deletion(id, node, &DeletionRecord { copied_since: None }).await
     }
 
     pub(super) async fn put_deletion(
         &mut self,
         id: Uuid,
-        machine: &str,
-        order: &DeletionRecord,
+        node: &str,
+        deletion: &DeletionRecord,
     ) -> Result<(), EditError> {
-        // The orders of a machine that was removed have gone with it.
-        if self.records.look::<HostRecord>(&keys::host(machine)).await?.is_some() {
-            self.records.put_along(keys::deletion(machine, id), order)?;
+        // A removed node would never process the record.
+        if self.records.peek::<HostRecord>(&keys::host(node)).await?.is_some() {
+            self.records.put_unchecked(keys::deletion(node, id), deletion)?;
         }
         Ok(())
     }
 
-    /// Takes a volume away for good, with its files wherever there are any.
+    /// Deletes a volume's record and requests the deletion of its files on all nodes.
     pub(super) async fn remove_volume(
         &mut self,
         id: Uuid,
         (version, record): (Version, &VolumeRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Quota::Volumes, 1);
-        self.held.lose(Quota::VolumeGib, gib(record.size_bytes));
+        self.usage.release(Quota::Volumes, 1);
+        self.usage.release(Quota::VolumeGib, gib(record.size_bytes));
         self.rename(Kind::Volume, id, &record.name, "").await?;
         if let Some(image) = record.image {
-            self.release(image, id);
+            self.release_image_reference(image, id);
         }
-        let machines: BTreeSet<&String> =
+        let nodes: BTreeSet<&String> =
             record.machine.iter().chain(&record.twin).chain(&record.copies).collect();
-        for machine in machines {
-            self.order_deletion(id, machine).await?;
+        for node in nodes {
+            self.request_file_deletion(id, node).await?;
         }
         self.remove(Kind::Volume, id, version);
         Ok(())

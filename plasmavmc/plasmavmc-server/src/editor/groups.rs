@@ -1,4 +1,4 @@
-//! Groups, by which instances are near each other, or away from each other.
+//! Creating and deleting placement groups.
 
 use metadata_store::Version;
 use plasmavmc_proto::v1::CreateGroupRequest;
@@ -11,33 +11,33 @@ use crate::{
     spec,
 };
 
-/// Creates a group, in which nobody is yet.
+/// Creates an empty group.
 #[derive(Debug)]
 pub(crate) struct CreateGroup<'a> {
     pub(crate) request: &'a CreateGroupRequest,
 }
 
 impl Change for CreateGroup<'_> {
-    type Made = (Uuid, GroupRecord);
+    type Output = (Uuid, GroupRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = GroupRecord { stamp: transaction.stamp(), ..spec::group(self.request)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let record = GroupRecord { stamp: transaction.stamp(), ..spec::new_group(self.request)? };
         let id = Uuid::now_v7();
-        transaction.held.gain(Quota::Groups, 1)?;
+        transaction.usage.allocate(Quota::Groups, 1)?;
         transaction.rename(Kind::Group, id, "", &record.name).await?;
         transaction.add(Kind::Group, id, &record)?;
         Ok((id, record))
     }
 }
 
-/// Deletes a group in which nobody is.
+/// Deletes a group, which must be empty.
 #[derive(Debug)]
 pub(crate) struct DeleteGroup {
     pub(crate) id: Uuid,
 }
 
 impl Change for DeleteGroup {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, GroupRecord) = transaction.object(Kind::Group, self.id).await?;
@@ -54,7 +54,7 @@ impl Transaction<'_, '_> {
         id: Uuid,
         (version, record): (Version, &GroupRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Quota::Groups, 1);
+        self.usage.release(Quota::Groups, 1);
         self.rename(Kind::Group, id, &record.name, "").await?;
         self.remove(Kind::Group, id, version);
         Ok(())

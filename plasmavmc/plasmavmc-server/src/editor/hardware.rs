@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use plasmavmc_proto::v1::UpdateInstanceRequest;
 use uuid::Uuid;
 
-use super::{EditError, attachments::ensure_stays, disks::Disks, transaction::Transaction};
+use super::{EditError, attachments::ensure_not_moving, disks::Disks, transaction::Transaction};
 use crate::{
     hardware::{Firmware, Hardware, SATA_DISKS_MAX, UEFI_VARIABLES_BYTES, shared_features},
     metadata::{
         keys::Kind,
         records::{Format, HostRecord, InstanceRecord, VolumeRecord},
     },
-    spec::{self, Invalid, quoted},
+    spec::{self, InvalidField, quoted},
 };
 
 impl Transaction<'_, '_> {
-    /// Gives the default CPU what all nodes have now.
+    /// For the default CPU model, enables the features that all current nodes share.
     pub(super) async fn with_cpu_features(&self, hardware: Hardware) -> Result<Hardware, EditError> {
         let hosts = self.hosts.all().await?;
         let nodes = hosts.values().filter_map(|host| host.record.capabilities.as_ref());
@@ -26,55 +26,60 @@ impl Transaction<'_, '_> {
         })
     }
 
-    /// The nodes that pass a check, or `None` if all do. Fails if `wanted` does not, or none does.
+    /// Returns the nodes that pass `check`, or `None` if all do. Fails if none does, or if the `requested`
+    /// node does not.
     pub(super) async fn suitable_nodes(
         &self,
-        wanted: Option<&str>,
+        requested: Option<&str>,
         check: impl Fn(&HostRecord) -> Result<(), String>,
     ) -> Result<Option<BTreeSet<String>>, EditError> {
-        let (mut suitable, mut refusal) = (BTreeSet::new(), None);
-        for (machine, host) in
-            self.hosts.all().await?.iter().filter(|(name, _)| wanted.is_none_or(|wanted| wanted == *name))
-        {
+        let mut suitable = BTreeSet::new();
+        let mut rejection = None;
+        let hosts = self.hosts.all().await?;
+        let candidates =
+            hosts.iter().filter(|(name, _)| requested.is_none_or(|requested| requested == *name));
+        for (node, host) in candidates {
             match check(&host.record) {
-                Ok(()) => drop(suitable.insert(machine.clone())),
-                Err(why) => refusal = Some(EditError::Unsupported { machine: machine.clone(), why }),
+                Ok(()) => drop(suitable.insert(node.clone())),
+                Err(reason) => {
+                    rejection = Some(EditError::Unsupported { machine: node.clone(), why: reason })
+                }
             }
         }
-        match refusal {
-            Some(refusal) if suitable.is_empty() => Err(refusal),
-            refusal => Ok(refusal.map(|_| suitable)),
+        match rejection {
+            Some(rejection) if suitable.is_empty() => Err(rejection),
+            rejection => Ok(rejection.map(|_| suitable)),
         }
     }
 
-    /// Whether a node runs a release that knows hardware, and all else that has come with it.
-    pub(super) fn is_upgraded(&self, machine: &str) -> bool {
-        self.hosts.get(machine).is_some_and(|host| host.record.capabilities.is_some())
+    /// Whether a node's release supports hardware options and the features introduced with them.
+    pub(super) fn is_upgraded(&self, node: &str) -> bool {
+        self.hosts.get(node).is_some_and(|host| host.record.capabilities.is_some())
     }
 
-    /// Puts an ISO image into the CD drive, or with an empty name none.
+    /// Inserts an ISO image into the CD drive. An empty name ejects the current one.
     pub(super) async fn insert_cdrom(
         &mut self,
         id: Uuid,
         record: &mut InstanceRecord,
-        named: &str,
+        id_or_name: &str,
     ) -> Result<(), EditError> {
         let before = record.cdrom.take();
-        if !named.is_empty() {
-            let image = self.id(Kind::Image, named).await?;
+        if !id_or_name.is_empty() {
+            let image = self.resolve_id(Kind::Image, id_or_name).await?;
             if self.image(image).await?.format != Format::Iso {
-                return Err(Invalid::new("cdrom", quoted(named), "an ISO image").into());
+                return Err(InvalidField::new("cdrom", quoted(id_or_name), "an ISO image").into());
             }
-            self.bind(image, id)?;
+            self.add_image_reference(image, id)?;
             record.cdrom = Some(image);
         }
         if let Some(ejected) = before.filter(|_| before != record.cdrom && before != record.image) {
-            self.release(ejected, id);
+            self.release_image_reference(ejected, id);
         }
         Ok(())
     }
 
-    /// Applies what a request says of hardware and CD.
+    /// Applies a request's hardware and CD changes.
     pub(super) async fn update_hardware(
         &mut self,
         id: Uuid,
@@ -82,11 +87,11 @@ impl Transaction<'_, '_> {
         request: &UpdateInstanceRequest,
     ) -> Result<(), EditError> {
         if request.hardware.is_some() || request.cdrom.is_some() {
-            ensure_stays(record)?;
+            ensure_not_moving(record)?;
         }
-        if let Some(wanted) = &request.hardware {
+        if let Some(requested) = &request.hardware {
             let before = record.hardware.clone().unwrap_or_default();
-            let mut after = spec::hardware(Some(wanted), before.clone())?;
+            let mut after = spec::merge_hardware(Some(requested), before.clone())?;
             if (after.firmware, after.has_tpm) != (before.firmware, before.has_tpm) {
                 return Err(EditError::Precondition(
                     "firmware and TPM are chosen when an instance is created",
@@ -95,15 +100,15 @@ impl Transaction<'_, '_> {
             if after.has_sata_disks != before.has_sata_disks && !self.is_off(id, record).await? {
                 return Err(EditError::Precondition("stop the instance before its disk bus is changed"));
             }
-            if !wanted.cpu_model.is_empty() {
+            if !requested.cpu_model.is_empty() {
                 after = self.with_cpu_features(after).await?;
             }
             self.suitable_nodes(Some(&record.machine), |host| after.check_node(host.capabilities.as_ref()))
                 .await?;
             record.hardware = Some(after);
         }
-        if let Some(named) = &request.cdrom {
-            self.insert_cdrom(id, record, named).await?;
+        if let Some(id_or_name) = &request.cdrom {
+            self.insert_cdrom(id, record, id_or_name).await?;
         }
         check_devices(record)
     }
@@ -133,22 +138,22 @@ impl Transaction<'_, '_> {
     }
 }
 
-/// Says why a node cannot start an instance.
+/// Checks that a node can start the instance.
 pub(super) fn check_node(record: &InstanceRecord, host: &HostRecord) -> Result<(), String> {
     record.hardware.as_ref().map_or(Ok(()), |hardware| hardware.check_node(host.capabilities.as_ref()))
 }
 
-/// Refuses devices that do not go together.
+/// Rejects incompatible combinations of devices.
 pub(super) fn check_devices(record: &InstanceRecord) -> Result<(), EditError> {
     match &record.hardware {
         None if record.cdrom.is_some() => {
             Err(EditError::Precondition("the instance has no CD drive; any change of its hardware adds one"))
         }
         Some(hardware) if hardware.has_tpm && record.recovers => {
-            Err(Invalid::new("recovers", "true", "false: the state of a TPM is on one node only").into())
+            Err(InvalidField::new("recovers", "true", "false: the state of a TPM is on one node only").into())
         }
         Some(hardware) if hardware.has_sata_disks && record.visible_disks().count() > SATA_DISKS_MAX => {
-            Err(Invalid::new(
+            Err(InvalidField::new(
                 "volumes",
                 record.visible_disks().count(),
                 format!("at most {SATA_DISKS_MAX} disks on SATA"),

@@ -10,7 +10,7 @@ use metadata_store::Scan;
 use plasmavmc_proto::v1::{CreateInstanceRequest, create_instance_request::Source};
 use tokio::sync;
 
-use super::{Created, EditError, Editor, Stored, read::keyed, requests::made_before};
+use super::{Created, EditError, Editor, Stored, read::keyed, requests::find_by_client_token};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -19,40 +19,40 @@ use crate::{
     spec::{self, HOST_NAME_BYTES_MAX},
 };
 
-/// What a number may have, with its hyphen.
-const NUMBER_BYTES: usize = 8;
-const NAME: &str = "Name";
+/// The space reserved for the numeric suffix, including its hyphen.
+const SUFFIX_BYTES: usize = 8;
+const NAME_TAG: &str = "Name";
 
-/// What is to be done for a request, before there are ports.
+/// How to handle a launch request, decided before any ports are created.
 #[derive(Debug)]
 pub(crate) enum LaunchPlan {
-    /// Nothing: it came before, and this is what it has made.
-    Made(Box<Created>),
-    /// An instance of this name is created.
+    /// The request is a retry, and this instance already exists.
+    Existing(Box<Created>),
+    /// Create an instance with this name.
     New(HostName),
 }
 
-/// The name of a new instance. While this is there, nobody gets the same name from this process.
+/// The name of a new instance. A generated name stays reserved within this process until this is dropped.
 #[derive(Debug)]
 pub(crate) struct HostName {
     name: String,
-    promise: Option<(Promised, String)>,
+    reservation: Option<(ReservedNames, String)>,
 }
 
-/// Names of instances that are not there yet, by their keys.
+/// The store keys of names reserved for instances that are still being created.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Promised(Arc<Promises>);
+pub(super) struct ReservedNames(Arc<ReservedNamesInner>);
 
 #[derive(Debug, Default)]
-struct Promises {
-    /// One name is looked for after the other.
-    turn: sync::Mutex<()>,
+struct ReservedNamesInner {
+    /// Serializes searches for a free name.
+    search_lock: sync::Mutex<()>,
     names: Mutex<BTreeSet<String>>,
 }
 
-impl Promised {
+impl ReservedNames {
     fn names(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        // Every change is whole.
+        // A panic cannot leave the set half updated.
         self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -67,49 +67,51 @@ impl Deref for HostName {
 
 impl Drop for HostName {
     fn drop(&mut self) {
-        if let Some((promised, key)) = &self.promise {
-            promised.names().remove(key);
+        if let Some((reserved_names, key)) = &self.reservation {
+            reserved_names.names().remove(key);
         }
     }
 }
 
 impl Editor {
-    /// Looks at a request before anything is made for it, and finds a name for the instance: as the request says, or after its tag `Name`
-    /// or what it is made of, with a number that is free. Another process may take that first: then
-    /// [`CreateInstance`](super::CreateInstance) says [`EditError::Exists`], and another call finds another name.
-    pub(crate) async fn prospect(
+    /// Validates a request before anything is created, and chooses the instance's name.
+    ///
+    /// The default name is the `Name` tag or the boot source's name, followed by a free number. If another
+    /// process takes that name first, [`CreateInstance`](super::CreateInstance) fails with
+    /// [`EditError::Exists`], and calling this again yields another name.
+    pub(crate) async fn plan_launch(
         &self,
         project: &str,
         request: &CreateInstanceRequest,
     ) -> Result<LaunchPlan, EditError> {
-        if let Some(made) = made_before(self.store(), project, request).await? {
-            return Ok(LaunchPlan::Made(Box::new(made)));
+        if let Some(existing) = find_by_client_token(self.store(), project, request).await? {
+            return Ok(LaunchPlan::Existing(Box::new(existing)));
         }
         let name = spec::new_instance(request, None)?.name;
         if !name.is_empty() {
-            return Ok(LaunchPlan::New(HostName { name, promise: None }));
+            return Ok(LaunchPlan::New(HostName { name, reservation: None }));
         }
-        let made_of = self.made_of(project, request).await?;
-        // In EC2's API, an instance has no other name than this tag.
-        let stem = stem(request.tags.get(NAME).unwrap_or(&made_of));
-        self.number(project, &stem).await.map(LaunchPlan::New)
+        let source_name = self.source_name(project, request).await?;
+        // In the EC2 API, this tag is an instance's only name.
+        let stem = stem(request.tags.get(NAME_TAG).unwrap_or(&source_name));
+        self.reserve_name(project, &stem).await.map(LaunchPlan::New)
     }
 
-    /// The name of what an instance is made of.
-    async fn made_of(&self, project: &str, request: &CreateInstanceRequest) -> Result<String, EditError> {
+    /// Returns the name of the instance's image, volume or template.
+    async fn source_name(&self, project: &str, request: &CreateInstanceRequest) -> Result<String, EditError> {
         Ok(match &request.source {
-            Some(Source::Image(named)) => {
-                let id = self.id(Kind::Image, project, named).await?;
+            Some(Source::Image(id_or_name)) => {
+                let id = self.resolve_id(Kind::Image, project, id_or_name).await?;
                 let image: Stored<ImageRecord> = self.get(Kind::Image, project, id).await?;
                 image.record.name
             }
-            Some(Source::Volume(named)) => {
-                let id = self.id(Kind::Volume, project, named).await?;
+            Some(Source::Volume(id_or_name)) => {
+                let id = self.resolve_id(Kind::Volume, project, id_or_name).await?;
                 let volume: Stored<VolumeRecord> = self.get(Kind::Volume, project, id).await?;
                 volume.record.name
             }
-            Some(Source::Template(named)) => {
-                let id = self.id(Kind::Template, project, named).await?;
+            Some(Source::Template(id_or_name)) => {
+                let id = self.resolve_id(Kind::Template, project, id_or_name).await?;
                 let template: Stored<TemplateRecord> = self.get(Kind::Template, project, id).await?;
                 template.record.name
             }
@@ -117,12 +119,13 @@ impl Editor {
         })
     }
 
-    /// A name that begins so and that nobody has.
-    async fn number(&self, project: &str, stem: &str) -> Result<HostName, EditError> {
+    /// Reserves the first unused name of the form `<stem><number>`.
+    async fn reserve_name(&self, project: &str, stem: &str) -> Result<HostName, EditError> {
         let key = |name: &str| keys::name(Kind::Instance, project, name);
-        let _turn = self.promised.0.turn.lock().await;
-        // First what is promised: it may be there, and promised no more, before the store has answered.
-        let mut taken = self.promised.names().clone();
+        let _guard = self.reserved_names.0.search_lock.lock().await;
+        // Read the reservations before the store: a name could be committed and released between the two
+        // reads.
+        let mut taken = self.reserved_names.names().clone();
         let scan = Scan { begins: stem.to_owned(), ..Scan::under(key("")) };
         taken.extend(keyed(self.store(), scan).await?);
         let mut number = 1_u32;
@@ -131,22 +134,22 @@ impl Editor {
         }
         let name = format!("{stem}{number}");
         let key = key(&name);
-        self.promised.names().insert(key.clone());
-        Ok(HostName { name, promise: Some((self.promised.clone(), key)) })
+        self.reserved_names.names().insert(key.clone());
+        Ok(HostName { name, reservation: Some((self.reserved_names.clone(), key)) })
     }
 }
 
-/// What names after something begin with, such as `debian-12-`.
-fn stem(made_of: &str) -> String {
+/// Derives a host name prefix, such as `debian-12-`, from a resource's name.
+fn stem(source_name: &str) -> String {
     let mut stem = String::new();
-    for char in made_of.chars() {
+    for char in source_name.chars() {
         match char.is_ascii_alphanumeric() {
             true => stem.push(char.to_ascii_lowercase()),
             false if !stem.is_empty() && !stem.ends_with('-') => stem.push('-'),
             false => {}
         }
     }
-    stem.truncate(HOST_NAME_BYTES_MAX - NUMBER_BYTES);
+    stem.truncate(HOST_NAME_BYTES_MAX - SUFFIX_BYTES);
     match stem.trim_end_matches('-') {
         "" => "instance-".to_owned(),
         stem => format!("{stem}-"),
@@ -158,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn name_of_an_image_becomes_that_of_a_host() {
+    fn stem_is_valid_host_name_prefix() {
         for (image, expected) in [
             ("debian", "debian-"),
             ("Debian 12 (bookworm)", "debian-12-bookworm-"),

@@ -1,7 +1,7 @@
-//! Images, whose data is in object storage before their records are there.
+//! Image records, which are created after the data is in object storage.
 //!
-//! Machines need to know what an image is for as long as anything is made of it. So one that is deleted is hidden from everybody else
-//! first, and goes with the last of that.
+//! Nodes need an image's record as long as any resource is based on it. A deleted image is therefore only
+//! hidden from users at first, and removed with its last reference.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use metadata_store::{MetadataStore as _, Version};
 use plasmavmc_proto::v1::ImageSpec;
 use uuid::Uuid;
 
-use super::{Change, EditError, read::home, transaction::Transaction};
+use super::{Change, EditError, read::owning_project, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -19,7 +19,7 @@ use crate::{
     spec,
 };
 
-/// Creates an image whose data is there, under its id.
+/// Creates the record of an image whose data is already stored under `id`.
 #[derive(Debug)]
 pub(crate) struct CreateImage {
     pub(crate) id: Uuid,
@@ -27,25 +27,26 @@ pub(crate) struct CreateImage {
 }
 
 impl Change for CreateImage {
-    type Made = ImageRecord;
+    type Output = ImageRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<ImageRecord, EditError> {
-        let (id, record) = (self.id, ImageRecord { stamp: transaction.stamp(), ..self.record.clone() });
-        spec::image(&said(&record))?;
-        transaction.held.gain(Quota::Images, 1)?;
-        transaction.held.gain(Quota::ImageGib, gib(record.stored_bytes))?;
+        let id = self.id;
+        let record = ImageRecord { stamp: transaction.stamp(), ..self.record.clone() };
+        spec::validate_image(&to_spec(&record))?;
+        transaction.usage.allocate(Quota::Images, 1)?;
+        transaction.usage.allocate(Quota::ImageGib, gib(record.stored_bytes))?;
         transaction.rename(Kind::Image, id, "", &record.name).await?;
         transaction.add(Kind::Image, id, &record)?;
         if record.is_public {
             let owner = OwnerRecord { project: transaction.project.to_owned(), id };
-            transaction.records.put_along(keys::public(&record.name, id), &owner)?;
+            transaction.records.put_unchecked(keys::public_image(&record.name, id), &owner)?;
         }
         Ok(record)
     }
 }
 
-/// What people have said of an image.
-fn said(record: &ImageRecord) -> ImageSpec {
+/// Extracts the user-supplied fields, for validation.
+fn to_spec(record: &ImageRecord) -> ImageSpec {
     ImageSpec {
         name: record.name.clone(),
         description: record.description.clone(),
@@ -56,7 +57,7 @@ fn said(record: &ImageRecord) -> ImageSpec {
     }
 }
 
-/// Deletes an image. Nobody begins with it any more.
+/// Deletes an image, so that no new resource can use it.
 #[derive(Debug)]
 pub(crate) struct DeleteImage {
     pub(crate) id: Uuid,
@@ -64,63 +65,68 @@ pub(crate) struct DeleteImage {
 }
 
 impl Change for DeleteImage {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
         let (version, record): (_, ImageRecord) =
-            transaction.expected(Kind::Image, id, self.expected).await?;
+            transaction.object_at_version(Kind::Image, id, self.expected).await?;
         if record.is_gone {
             return Err(EditError::Missing { kind: Kind::Image, named: id.to_string() });
         }
-        transaction.held.lose(Quota::Images, 1);
-        transaction.held.lose(Quota::ImageGib, gib(record.stored_bytes));
+        transaction.usage.release(Quota::Images, 1);
+        transaction.usage.release(Quota::ImageGib, gib(record.stored_bytes));
         transaction.rename(Kind::Image, id, &record.name, "").await?;
         if record.is_public {
-            transaction.records.delete_along(keys::public(&record.name, id));
+            transaction.records.delete_unchecked(keys::public_image(&record.name, id));
         }
-        let uses = transaction.records.store().scan(&keys::uses(id), 1, None).await?;
+        let uses = transaction.records.store().scan(&keys::image_uses(id), 1, None).await?;
         if let Some(user) = uses.records.into_iter().next() {
-            // When that goes, the record is looked at again.
-            transaction.records.keep(user.key, user.version);
+            // This reference must still exist at commit, so that its release can remove the image later.
+            transaction.records.require_unchanged(user.key, user.version);
             return transaction.replace((Kind::Image, id), version, &ImageRecord { is_gone: true, ..record });
         }
-        transaction.records.keep_empty(keys::uses(id));
+        transaction.records.require_empty_prefix(keys::image_uses(id));
         transaction.remove(Kind::Image, id, version);
         Ok(())
     }
 }
 
 impl Transaction<'_, '_> {
-    /// Notes that something is made of an image, which was read by this change.
-    pub(super) fn bind(&mut self, image: Uuid, user: Uuid) -> Result<(), EditError> {
-        Ok(self.records.put_along(keys::used_by(image, user), &UseRecord {})?)
+    /// Records that `user` references an image. The transaction must have read the image.
+    pub(super) fn add_image_reference(&mut self, image: Uuid, user: Uuid) -> Result<(), EditError> {
+        Ok(self.records.put_unchecked(keys::image_use(image, user), &UseRecord {})?)
     }
 
-    /// Notes that it goes.
-    pub(super) fn release(&mut self, image: Uuid, user: Uuid) {
-        self.released.entry(image).or_default().insert(user);
+    /// Marks a reference to be dropped when the transaction finishes.
+    pub(super) fn release_image_reference(&mut self, image: Uuid, user: Uuid) {
+        self.released_images.entry(image).or_default().insert(user);
     }
 
-    /// Takes an image away that was deleted, if nothing is made of it but these, which go.
-    pub(super) async fn settle_image(&mut self, id: Uuid, users: &BTreeSet<Uuid>) -> Result<(), EditError> {
-        users.iter().for_each(|user| self.records.delete_along(keys::used_by(id, *user)));
+    /// Drops the references of `users`, and removes the image if it is deleted and has no others.
+    pub(super) async fn drop_image_references(
+        &mut self,
+        id: Uuid,
+        users: &BTreeSet<Uuid>,
+    ) -> Result<(), EditError> {
+        users.iter().for_each(|user| self.records.delete_unchecked(keys::image_use(id, *user)));
         let store = self.records.store();
-        let Some(project) = home(store, id).await? else { return Ok(()) };
+        let Some(project) = owning_project(store, id).await? else { return Ok(()) };
         let key = keys::object(Kind::Image, &project, id);
         let Some((version, record)) = self.records.read::<ImageRecord>(&key).await? else { return Ok(()) };
         if !record.is_gone {
-            self.records.keep(key, version);
+            self.records.require_unchanged(key, version);
             return Ok(());
         }
-        let uses = store.scan(&keys::uses(id), users.len() + 1, None).await?;
+        let uses = store.scan(&keys::image_uses(id), users.len() + 1, None).await?;
         let is_other = |key: &String| keys::id_of(key).is_none_or(|user| !users.contains(&user));
-        if uses.records.iter().any(|found| is_other(&found.key)) {
-            // Written anew, lest two that go at the same time each take the other for the last.
+        if uses.records.iter().any(|reference| is_other(&reference.key)) {
+            // Rewrite the record so that concurrent releases conflict. Otherwise, each could leave the
+            // removal to the other.
             return Ok(self.records.replace(key, version, &record)?);
         }
         self.records.delete(key, version);
-        self.records.delete_along(keys::home(id));
+        self.records.delete_unchecked(keys::project_index(id));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! New instances, and what they are changed to.
+//! Creating and updating instances.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::{
     Change, EditError,
     disks::Disks,
     hardware::{check_devices, check_node},
-    requests::made_before,
+    requests::find_by_client_token,
     templates::Origin,
-    transaction::{Transaction, expect},
+    transaction::{Transaction, check_version},
 };
 use crate::{
     backups::Manifest,
@@ -27,70 +27,73 @@ use crate::{
         },
     },
     quota::Quota,
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
-/// Creates an instance with the disk that it boots from, at a machine that has room for both.
+/// Creates an instance and its boot disk on a node with capacity for both.
 #[derive(Debug)]
 pub(crate) struct CreateInstance<'a> {
-    /// New; its ports know it already.
+    /// The new ID, which the instance's ports already refer to.
     pub(crate) id: Uuid,
     pub(crate) request: &'a CreateInstanceRequest,
-    /// What it is called, as [`Editor::prospect`](super::Editor::prospect) says.
+    /// The name chosen by [`Editor::plan_launch`](super::Editor::prospect).
     pub(crate) host_name: &'a str,
     pub(crate) nics: Vec<NicRecord>,
     /// The backup that the request names.
     pub(crate) backup: Option<&'a Manifest>,
 }
 
-/// What a request for an instance has made.
+/// The result of a launch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Created {
     pub(crate) instance: Uuid,
     pub(crate) record: InstanceRecord,
-    /// No earlier request with the same token has made it. If one has, nobody needs the ports that were made for this one.
+    /// False if an earlier request with the same token created the instance, in which case this request's
+    /// ports are unused.
     pub(crate) is_new: bool,
 }
 
 impl Change for CreateInstance<'_> {
-    type Made = Created;
+    type Output = Created;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Created, EditError> {
         let Self { id, request, backup, .. } = *self;
-        if let Some(made) = made_before(transaction.records.store(), transaction.project, request).await? {
-            return Ok(made);
+        if let Some(existing) =
+            find_by_client_token(transaction.records.store(), transaction.project, request).await?
+        {
+            return Ok(existing);
         }
         let Origin { mut new, image, template } = transaction.origin(request).await?;
-        let name = spec::host_name(self.host_name)?;
-        let mut keys = transaction.keys(&request.key_pairs).await?;
+        let name = spec::validate_host_name(self.host_name)?;
+        let mut keys = transaction.public_keys(&request.key_pairs).await?;
         keys.extend(new.first_boot.keys.clone());
-        let mut disks = transaction.disks(id, request, image.as_ref(), backup).await?;
+        let mut disks = transaction.prepare_disks(id, request, image.as_ref(), backup).await?;
         if template.is_none() {
-            let before =
+            let backup_hardware =
                 backup.map(|manifest| Hardware { firmware_volume: None, ..manifest.hardware.clone() });
-            let mut hardware = transaction
-                .with_cpu_features(spec::hardware(request.hardware.as_ref(), before.unwrap_or_default())?)
-                .await?;
+            let requested =
+                spec::merge_hardware(request.hardware.as_ref(), backup_hardware.unwrap_or_default())?;
+            let mut hardware = transaction.with_cpu_features(requested).await?;
             transaction.add_firmware_volume(id, &mut hardware, &mut disks).await?;
             new.hardware = Some(hardware);
         }
         let cdrom = match image.as_ref().filter(|(_, record)| record.format == Format::Iso) {
             Some(_) if !request.cdrom.is_empty() => {
                 return Err(
-                    Invalid::new("cdrom", "a second ISO image", "one; it can be changed later").into()
+                    InvalidField::new("cdrom", "a second ISO image", "one; it can be changed later").into()
                 );
             }
             Some((image, _)) => image.to_string(),
             None => request.cdrom.clone(),
         };
         transaction.insert_cdrom(id, &mut new, &cdrom).await?;
-        transaction.held.gain(Quota::Instances, 1)?;
-        transaction.held.gain(Quota::Cpus, new.cpus.into())?;
-        transaction.held.gain(Quota::MemoryMib, new.memory_mib.into())?;
+        transaction.usage.allocate(Quota::Instances, 1)?;
+        transaction.usage.allocate(Quota::Cpus, new.cpus.into())?;
+        transaction.usage.allocate(Quota::MemoryMib, new.memory_mib.into())?;
         transaction.rename(Kind::Instance, id, "", &name).await?;
-        let (machine, group) = transaction.place((id, &new), request, &disks, template.as_ref()).await?;
+        let (node, group) = transaction.place((id, &new), request, &disks, template.as_ref()).await?;
         if let Some((image, _)) = image.as_ref().filter(|(_, record)| record.disk_bytes == 0) {
-            transaction.bind(*image, id)?;
+            transaction.add_image_reference(*image, id)?;
         }
         let record = InstanceRecord {
             first_boot: FirstBootRecord { host_name: name.clone(), keys, ..new.first_boot },
@@ -98,12 +101,12 @@ impl Change for CreateInstance<'_> {
             image: image.map(|(image, _)| image),
             disks: disks.records,
             nics: self.nics.clone(),
-            machine,
+            machine: node,
             group,
             generation: 1,
             change: "create".to_owned(),
             changed_unix_ms: unix_ms(),
-            token: transaction.note_request(id, request)?,
+            token: transaction.record_client_token(id, request)?,
             stamp: transaction.stamp(),
             ..new
         };
@@ -119,8 +122,8 @@ impl Change for CreateInstance<'_> {
     }
 }
 
-/// Changes what an instance is. Its machine gives it other processors and other memory when it starts it the next time. So it gets less only while
-/// it is off: until then, its guest has what others would be given.
+/// Updates an instance's settings. CPU and memory changes take effect at the next start, so an instance can
+/// shrink only while it is off. Otherwise, resources that its guest still uses would be allocated to others.
 #[derive(Debug)]
 pub(crate) struct UpdateInstance<'a> {
     pub(crate) id: Uuid,
@@ -128,42 +131,42 @@ pub(crate) struct UpdateInstance<'a> {
 }
 
 impl Change for UpdateInstance<'_> {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, request } = *self;
         let (version, before) = transaction.instance(id).await?;
-        expect(Version(request.expected_version), version)?;
+        check_version(Version(request.expected_version), version)?;
         let image = match before.image.filter(|_| request.memory_mib.is_some()) {
             Some(image) => match transaction.image(image).await {
-                // Its instances go on without it.
+                // Instances outlive their image.
                 Err(EditError::Missing { .. }) => None,
-                found => Some(found?),
+                result => Some(result?),
             },
             None => None,
         };
-        let mut record = spec::instance(request, before.clone(), image.as_ref())?;
+        let mut record = spec::update_instance(request, before.clone(), image.as_ref())?;
         transaction.update_hardware(id, &mut record, request).await?;
         if (record.cpus < before.cpus || record.memory_mib < before.memory_mib)
             && !transaction.is_off(id, &before).await?
         {
-            return Err(EditError::Runs);
+            return Err(EditError::ShrinkWhileRunning);
         }
-        transaction.exchange(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
-        transaction.exchange(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
-        let own = size(&record);
-        if own != size(&before) {
-            let take = |reserved: &mut ReservedRecord| {
-                reserved.instances.insert(id, own);
+        transaction.adjust_usage(Quota::Cpus, before.cpus.into(), record.cpus.into())?;
+        transaction.adjust_usage(Quota::MemoryMib, before.memory_mib.into(), record.memory_mib.into())?;
+        let resources = compute_resources(&record);
+        if resources != compute_resources(&before) {
+            let add_reservation = |reserved: &mut ReservedRecord| {
+                reserved.instances.insert(id, resources);
             };
-            transaction.reserve(&record.machine, take).await?;
+            transaction.reserve(&record.machine, add_reservation).await?;
             if let Some(destination) = &record.destination {
-                transaction.reserve(destination, take).await?;
+                transaction.reserve(destination, add_reservation).await?;
             }
         }
         transaction.rename(Kind::Instance, id, &before.name, &record.name).await?;
         if record.cdrom != before.cdrom {
-            return transaction.order(id, version, record, "change the CD");
+            return transaction.bump_generation(id, version, record, "change the CD");
         }
         let record = InstanceRecord { stamp: transaction.restamp(&before.stamp), ..record };
         transaction.replace((Kind::Instance, id), version, &record)?;
@@ -171,53 +174,55 @@ impl Change for UpdateInstance<'_> {
     }
 }
 
-/// What an instance takes of its machine, without its disks.
-pub(super) fn size(record: &InstanceRecord) -> Resources {
+/// Returns the CPU and memory that an instance reserves on its node.
+pub(super) fn compute_resources(record: &InstanceRecord) -> Resources {
     Resources { cpus: record.cpus, memory_mib: record.memory_mib.into(), disk_gib: 0 }
 }
 
-/// An optional text of a request.
-fn given(text: &str) -> Option<&str> {
+fn non_empty(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
 impl Transaction<'_, '_> {
-    /// The image that an instance boots; `None`: it boots from a volume, or goes on from a template.
-    pub(super) async fn source(
+    /// Returns the image to boot, or `None` for an instance that starts from a volume, template or backup.
+    pub(super) async fn source_image(
         &mut self,
         request: &CreateInstanceRequest,
     ) -> Result<Option<(Uuid, ImageRecord)>, EditError> {
         match &request.source {
-            Some(Source::Image(named)) => {
-                let id = self.id(Kind::Image, named).await?;
+            Some(Source::Image(id_or_name)) => {
+                let id = self.resolve_id(Kind::Image, id_or_name).await?;
                 Ok(Some((id, self.image(id).await?)))
             }
             Some(Source::Volume(_) | Source::Template(_)) => Ok(None),
             None if !request.backup.is_empty() => Ok(None),
-            None => Err(Invalid::new("image", "nothing", "an image, or a volume that it boots from").into()),
+            None => {
+                Err(InvalidField::new("image", "nothing", "an image, or a volume that it boots from").into())
+            }
         }
     }
 
-    /// Whether an instance has no guest, as its machine says. It gets none without an order, which is a change of the instance.
+    /// Whether the node reports the instance as off at its current generation. It cannot start without a
+    /// change to its record.
     pub(super) async fn is_off(&self, id: Uuid, record: &InstanceRecord) -> Result<bool, EditError> {
-        let found = self.records.look::<GuestRecord>(&keys::guest(&record.machine, id)).await?;
+        let report = self.records.peek::<GuestRecord>(&keys::guest(&record.machine, id)).await?;
         let is_off =
             |guest: &GuestRecord| guest.state == GuestState::Off && guest.generation == record.generation;
-        Ok(found.is_some_and(|(_, guest)| is_off(&guest)))
+        Ok(report.is_some_and(|(_, guest)| is_off(&guest)))
     }
 
-    /// Public keys by the names of their key pairs.
-    async fn keys(&mut self, named: &[String]) -> Result<BTreeMap<String, String>, EditError> {
+    /// Returns the public keys of the given key pairs, by name.
+    async fn public_keys(&mut self, key_pairs: &[String]) -> Result<BTreeMap<String, String>, EditError> {
         let mut keys = BTreeMap::new();
-        for named in named {
-            let id = self.id(Kind::KeyPair, named).await?;
+        for id_or_name in key_pairs {
+            let id = self.resolve_id(Kind::KeyPair, id_or_name).await?;
             let (_, KeyPairRecord { name, public_key, .. }) = self.object(Kind::KeyPair, id).await?;
             keys.insert(name, public_key);
         }
         Ok(keys)
     }
 
-    /// Puts a new instance at a machine, and into its group.
+    /// Schedules a new instance and adds it to its group.
     async fn place(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
@@ -225,33 +230,34 @@ impl Transaction<'_, '_> {
         disks: &Disks,
         template: Option<&TemplateRecord>,
     ) -> Result<(String, Option<Uuid>), EditError> {
-        let mut group = match given(&request.group) {
-            Some(named) => {
-                let id = self.id(Kind::Group, named).await?;
+        let mut group = match non_empty(&request.group) {
+            Some(id_or_name) => {
+                let id = self.resolve_id(Kind::Group, id_or_name).await?;
                 Some((id, self.object::<GroupRecord>(Kind::Group, id).await?))
             }
             None => None,
         };
-        let (own, disk_gib) = (size(record), disks.new_gib.values().sum());
-        let machine = disks.machine(given(&request.machine))?;
-        let suitable = self.suitable_nodes(machine, |host| check_node(record, host)).await?;
-        let wish = PlacementRequest {
-            resources: Resources { disk_gib, ..own },
-            machine,
+        let resources = compute_resources(record);
+        let disk_gib = disks.new_gib.values().sum();
+        let node = disks.required_node(non_empty(&request.machine))?;
+        let suitable = self.suitable_nodes(node, |host| check_node(record, host)).await?;
+        let placement = PlacementRequest {
+            resources: Resources { disk_gib, ..resources },
+            machine: node,
             among: suitable.as_ref(),
-            zone: given(&request.zone),
+            zone: non_empty(&request.zone),
             group: group.as_ref().map(|(_, (_, group))| group.as_rule(&group.members)),
         };
-        let take = |reserved: &mut ReservedRecord| {
-            reserved.instances.insert(id, own);
+        let add_reservation = |reserved: &mut ReservedRecord| {
+            reserved.instances.insert(id, resources);
             reserved.volumes.extend(&disks.new_gib);
         };
-        let machine = self.settle_near(&wish, template, take).await?;
-        self.watch_if(record.is_leased, &machine).await?;
+        let node = self.schedule_near_template(&placement, template, add_reservation).await?;
+        self.ensure_lease_if(record.is_leased, &node).await?;
         if let Some((group, (version, record))) = &mut group {
-            record.members.insert(id, machine.clone());
+            record.members.insert(id, node.clone());
             self.replace((Kind::Group, *group), *version, record)?;
         }
-        Ok((machine, group.map(|(group, _)| group)))
+        Ok((node, group.map(|(group, _)| group)))
     }
 }

@@ -1,4 +1,4 @@
-//! Public keys of SSH. Instances that have got one keep it.
+//! SSH public keys. Instances keep their copy of a key after the key pair is deleted.
 
 use metadata_store::Version;
 use plasmavmc_proto::v1::ImportKeyPairRequest;
@@ -11,19 +11,19 @@ use crate::{
     spec,
 };
 
-/// Takes a public key.
+/// Imports a public key.
 #[derive(Debug)]
 pub(crate) struct CreateKeyPair<'a> {
     pub(crate) request: &'a ImportKeyPairRequest,
 }
 
 impl Change for CreateKeyPair<'_> {
-    type Made = (Uuid, KeyPairRecord);
+    type Output = (Uuid, KeyPairRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        let record = KeyPairRecord { stamp: transaction.stamp(), ..spec::key_pair(self.request)? };
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        let record = KeyPairRecord { stamp: transaction.stamp(), ..spec::new_key_pair(self.request)? };
         let id = Uuid::now_v7();
-        transaction.held.gain(Quota::KeyPairs, 1)?;
+        transaction.usage.allocate(Quota::KeyPairs, 1)?;
         transaction.rename(Kind::KeyPair, id, "", &record.name).await?;
         transaction.add(Kind::KeyPair, id, &record)?;
         Ok((id, record))
@@ -37,7 +37,7 @@ pub(crate) struct DeleteKeyPair {
 }
 
 impl Change for DeleteKeyPair {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, KeyPairRecord) = transaction.object(Kind::KeyPair, self.id).await?;
@@ -51,7 +51,7 @@ impl Transaction<'_, '_> {
         id: Uuid,
         (version, record): (Version, &KeyPairRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Quota::KeyPairs, 1);
+        self.usage.release(Quota::KeyPairs, 1);
         self.rename(Kind::KeyPair, id, &record.name, "").await?;
         self.remove(Kind::KeyPair, id, version);
         Ok(())

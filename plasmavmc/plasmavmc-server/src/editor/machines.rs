@@ -8,20 +8,20 @@ use crate::metadata::{
     records::{CordonRecord, HostRecord, ReservedRecord},
 };
 
-/// Puts no new instance at a machine any more, or ends that.
+/// Closes a node to new instances, or reopens it if `is_cancelled` is set.
 #[derive(Debug)]
-pub(crate) struct CordonMachine {
-    pub(crate) machine: String,
+pub(crate) struct CordonNode {
+    pub(crate) node: String,
     pub(crate) is_cancelled: bool,
 }
 
-impl Change for CordonMachine {
-    type Made = ();
+impl Change for CordonNode {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let (host, _) = transaction.host(&self.machine).await?;
-        transaction.records.keep(keys::host(&self.machine), host);
-        let key = keys::cordon(&self.machine);
+        let (host_version, _) = transaction.host(&self.node).await?;
+        transaction.records.require_unchanged(keys::host(&self.node), host_version);
+        let key = keys::cordon(&self.node);
         let cordon = transaction.records.read::<CordonRecord>(&key).await?;
         match (cordon, self.is_cancelled) {
             (Some((version, _)), true) => transaction.records.delete(key, version),
@@ -34,55 +34,56 @@ impl Change for CordonMachine {
     }
 }
 
-/// Most records of guests and deletions that go in one commit, beside what else a machine has.
-const LEFT_MAX: usize = 500;
+/// The maximum number of guest reports and deletion records removed in one commit.
+const CLEANUP_BATCH_MAX: usize = 500;
 
-/// Forgets a machine that is gone for good, with the data of volumes that no instance has. If its process lives after all, it comes back.
+/// Removes a permanently lost node, giving up the data of its unattached volumes. A node that is still
+/// running registers again.
 #[derive(Debug)]
-pub(crate) struct RemoveMachine {
-    pub(crate) machine: String,
+pub(crate) struct RemoveNode {
+    pub(crate) node: String,
 }
 
-impl Change for RemoveMachine {
-    /// Whether nothing is left. What does not fit into one commit needs another one.
-    type Made = bool;
+impl Change for RemoveNode {
+    /// Whether the removal is complete. If not, the caller must repeat the change.
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
-        let machine = &self.machine;
-        let (host, _) = transaction.host(machine).await?;
-        let reserved = keys::reserved(machine);
-        let found = transaction.records.read::<ReservedRecord>(&reserved).await?;
-        let (version, record) = found.unwrap_or_default();
+        let node = &self.node;
+        let (host_version, _) = transaction.host(node).await?;
+        let reserved_key = keys::reserved(node);
+        let entry = transaction.records.read::<ReservedRecord>(&reserved_key).await?;
+        let (version, record) = entry.unwrap_or_default();
         if !record.instances.is_empty() {
-            return Err(EditError::MachineInUse { machine: machine.clone(), count: record.instances.len() });
+            return Err(EditError::NodeInUse { machine: node.clone(), count: record.instances.len() });
         }
-        // Of instances that are elsewhere by now, and what it was to delete.
-        let mut left = transaction.records.keys_under(&keys::guests(machine)).await?;
-        left.extend(transaction.records.keys_under(&keys::deletions(machine)).await?);
-        let is_last = left.len() <= LEFT_MAX;
-        left.truncate(LEFT_MAX);
-        left.into_iter().for_each(|key| transaction.records.delete_along(key));
+        // Remove the node's stale guest reports and pending deletion records.
+        let mut leftovers = transaction.records.keys_under(&keys::guests(node)).await?;
+        leftovers.extend(transaction.records.keys_under(&keys::deletions(node)).await?);
+        let is_last = leftovers.len() <= CLEANUP_BATCH_MAX;
+        leftovers.truncate(CLEANUP_BATCH_MAX);
+        leftovers.into_iter().for_each(|key| transaction.records.delete_unchecked(key));
         if !is_last {
-            transaction.records.keep(reserved, version);
+            transaction.records.require_unchanged(reserved_key, version);
             return Ok(false);
         }
         match record.volumes.is_empty() {
-            true => transaction.records.delete(reserved, version),
-            // If the machine comes back, so do volumes that no instance has, and they take their room.
-            false => transaction.records.keep(reserved, version),
+            true => transaction.records.delete(reserved_key, version),
+            // Keep the reservations of unattached volumes, in case the node returns with them.
+            false => transaction.records.require_unchanged(reserved_key, version),
         }
-        transaction.records.delete(keys::host(machine), host);
-        for key in [keys::cordon(machine), keys::machine(machine), keys::orphans(machine)] {
-            transaction.records.delete_along(key);
+        transaction.records.delete(keys::host(node), host_version);
+        for key in [keys::cordon(node), keys::node(node), keys::orphans(node)] {
+            transaction.records.delete_unchecked(key);
         }
         Ok(true)
     }
 }
 
 impl Transaction<'_, '_> {
-    /// The record of a machine.
-    async fn host(&mut self, machine: &str) -> Result<(Version, HostRecord), EditError> {
-        let found = self.records.read(&keys::host(machine)).await?;
-        found.ok_or_else(|| EditError::NoMachine { machine: machine.to_owned() })
+    /// Reads a node's record.
+    async fn host(&mut self, node: &str) -> Result<(Version, HostRecord), EditError> {
+        let entry = self.records.read(&keys::host(node)).await?;
+        entry.ok_or_else(|| EditError::NodeNotFound { machine: node.to_owned() })
     }
 }

@@ -1,6 +1,7 @@
-//! Instances that go to another machine because somebody wants that.
+//! User-requested migration of instances between nodes.
 //!
-//! First there is room for them there, then their disks are copied, and when nothing runs any more where they were, they are there by one commit.
+//! Capacity is reserved at the destination and the disks are copied. Once the guest has stopped running on
+//! the source, one commit switches the instance's node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use plasmavmc_proto::v1::MoveMode;
 use uuid::Uuid;
 
 use super::{
-    Change, EditError, disks::apart, hardware::check_node, instances::size, transaction::Transaction,
+    Change, EditError, disks::node_mismatch, hardware::check_node, instances::compute_resources,
+    transaction::Transaction,
 };
 use crate::{
     metadata::{
@@ -24,47 +26,43 @@ use crate::{
     spec,
 };
 
-/// Volumes, each as it was read.
+/// Volume records with the versions at which they were read.
 type Volumes = Vec<(Uuid, Version, VolumeRecord)>;
 
-/// Has an instance go to another machine.
+/// Starts, redirects or cancels an instance's move.
 #[derive(Debug)]
 pub(crate) struct MoveInstance<'a> {
     pub(crate) id: Uuid,
-    /// `None`: whichever has room. Its own: it stays after all.
-    pub(crate) machine: Option<&'a str>,
-    /// How long its guest may take to switch itself off.
-    pub(crate) patience_s: u32,
+    /// The destination, or `None` for any node with capacity. The current node cancels a move.
+    pub(crate) node: Option<&'a str>,
+    /// How long the guest may take to shut down.
+    pub(crate) timeout_s: u32,
     pub(crate) mode: MoveMode,
 }
 
 impl Change for MoveInstance<'_> {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let Self { id, machine, patience_s, mode } = *self;
-        let patience_s = spec::patience(patience_s)?;
+        let Self { id, node, timeout_s, mode } = *self;
+        let timeout_s = spec::validate_shutdown_timeout(timeout_s)?;
         let (version, record) = transaction.instance(id).await?;
-        let goes_to = record.destination.as_deref();
-        let is_so = match machine {
-            Some(machine) => goes_to.unwrap_or(&record.machine) == machine,
-            None => goes_to.is_some(),
+        let current_destination = record.destination.as_deref();
+        let is_same_destination = match node {
+            Some(node) => current_destination.unwrap_or(&record.machine) == node,
+            None => current_destination.is_some(),
         };
         let source = transaction.hosts.get(&record.machine).map(|host| host.record).unwrap_or_default();
-        if is_so {
-            let Some(destination) = goes_to.filter(|_| mode != MoveMode::Unspecified) else {
+        if is_same_destination {
+            let Some(destination) = current_destination.filter(|_| mode != MoveMode::Unspecified) else {
                 return Ok(record);
             };
             let live_move = transaction.live_move(&record, &source, destination, mode)?;
             if live_move == record.live_move {
                 return Ok(record);
             }
-            return transaction.order(
-                id,
-                version,
-                InstanceRecord { live_move, patience_s, ..record },
-                "move",
-            );
+            let record = InstanceRecord { live_move, patience_s: timeout_s, ..record };
+            return transaction.bump_generation(id, version, record, "move");
         }
         let snapshots = transaction.snapshots_of(id).await?;
         if let Some(snapshot) = snapshots.first().filter(|_| source.capabilities.is_none()) {
@@ -83,37 +81,34 @@ impl Change for MoveInstance<'_> {
                 "the guest has not released a volume that is being detached",
             ));
         }
-        transaction.keep_project();
+        transaction.require_project_unchanged();
         let volumes = transaction.volumes(&record).await?;
-        let (mut destination, mut live_move) = (None, None);
-        if machine != Some(&record.machine) {
+        let mut destination = None;
+        let mut live_move = None;
+        if node != Some(&record.machine) {
             let can_start = |host: &HostRecord| match host.capabilities {
                 None if !snapshots.is_empty() => {
                     Err("it runs an older release, which takes no snapshots".to_owned())
                 }
                 _ => check_node(&record, host),
             };
-            let can_continue =
+            let can_migrate_live =
                 |host: &HostRecord| can_start(host).and_then(|()| check_live(&record, &source, host));
-            let mut preferences = vec![transaction.suitable_nodes(machine, can_start).await?];
-            if let Ok(Some(better)) = transaction.suitable_nodes(machine, can_continue).await {
-                preferences.insert(0, Some(better));
+            let mut preferences = vec![transaction.suitable_nodes(node, can_start).await?];
+            if let Ok(Some(live_nodes)) = transaction.suitable_nodes(node, can_migrate_live).await {
+                preferences.insert(0, Some(live_nodes));
             }
-            let chosen = destination
-                .insert(transaction.destination((id, &record), &volumes, machine, &preferences).await?);
-            live_move = transaction.live_move(&record, &source, chosen, mode)?;
+            let chosen = transaction.reserve_destination((id, &record), &volumes, node, &preferences).await?;
+            live_move = transaction.live_move(&record, &source, &chosen, mode)?;
+            destination = Some(chosen);
         }
         transaction.change_destination((id, &record), volumes, destination.as_ref()).await?;
-        transaction.order(
-            id,
-            version,
-            InstanceRecord { destination, live_move, patience_s, ..record },
-            "move",
-        )
+        let record = InstanceRecord { destination, live_move, patience_s: timeout_s, ..record };
+        transaction.bump_generation(id, version, record, "move")
     }
 }
 
-/// Says why a guest cannot continue on another node.
+/// Checks that a guest can be live-migrated between two nodes.
 fn check_live(record: &InstanceRecord, from: &HostRecord, to: &HostRecord) -> Result<(), String> {
     match (&from.capabilities, &to.capabilities) {
         _ if from.accelerator != to.accelerator => {
@@ -124,56 +119,56 @@ fn check_live(record: &InstanceRecord, from: &HostRecord, to: &HostRecord) -> Re
     }
 }
 
-/// Notes that an instance is at its destination, which has all of its data. Its guest has ended or is paused for good where it was, and whoever has run it says this.
+/// Switches an instance to its destination, which has all of its data. The source node commits this after it
+/// has stopped or permanently paused the guest.
 #[derive(Debug)]
-pub(crate) struct ArriveInstance<'a> {
+pub(crate) struct CompleteMove<'a> {
     pub(crate) id: Uuid,
-    /// Where it was.
-    pub(crate) machine: &'a str,
-    /// What is left there is as good as what is at the destination.
+    /// The source node.
+    pub(crate) node: &'a str,
+    /// Whether the source's files are still in sync with the destination's.
     pub(crate) is_clean: bool,
-    /// The order that the destination was prepared for.
+    /// The generation that the destination was prepared for.
     pub(crate) generation: u64,
-    /// The migration that has copied its memory.
+    /// The live migration that transferred the guest's memory, if any.
     pub(crate) migration: Option<Uuid>,
 }
 
-impl Change for ArriveInstance<'_> {
-    type Made = ();
+impl Change for CompleteMove<'_> {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let Self { id, machine, is_clean, generation, migration } = *self;
+        let Self { id, node, is_clean, generation, migration } = *self;
         let (version, record) = transaction.instance(id).await?;
-        let Some(destination) = record
-            .destination
-            .clone()
-            .filter(|_| record.machine == machine && record.generation == generation)
+        let Some(destination) =
+            record.destination.clone().filter(|_| record.machine == node && record.generation == generation)
         else {
-            // It is there already, or stays.
+            // The move has already completed, or was cancelled or superseded.
             return Ok(());
         };
-        let mut left = Vec::new();
+        let mut released = Vec::new();
         for (volume, version, before) in transaction.volumes(&record).await? {
             if before.machine.is_none() {
-                left.push(volume);
+                released.push(volume);
                 continue;
             }
             if !before.copies.contains(&destination) {
-                return Err(apart(volume, machine, &destination));
+                return Err(node_mismatch(volume, node, &destination));
             }
-            // What is left may be the next copy, if one is wanted.
-            let twin = record.recovers.then(|| machine.to_owned());
-            let copies = twin.iter().filter(|_| is_clean).cloned().collect();
-            if twin.is_none() {
-                left.push(volume);
-                transaction.order_deletion(volume, machine).await?;
+            // If the instance needs a replica, the source's file becomes that replica.
+            let replica_node = record.recovers.then(|| node.to_owned());
+            let copies = replica_node.iter().filter(|_| is_clean).cloned().collect();
+            if replica_node.is_none() {
+                released.push(volume);
+                transaction.request_file_deletion(volume, node).await?;
             }
-            let now = VolumeRecord { machine: Some(destination.clone()), twin, copies, ..before };
-            transaction.replace((Kind::Volume, volume), version, &now)?;
+            let updated =
+                VolumeRecord { machine: Some(destination.clone()), twin: replica_node, copies, ..before };
+            transaction.replace((Kind::Volume, volume), version, &updated)?;
         }
-        transaction.free([(machine.to_owned(), left)].into(), Some(id)).await?;
-        transaction.watch_if(record.is_leased, &destination).await?;
-        transaction.tell_group((id, &record), &destination).await?;
+        transaction.release_reservations([(node.to_owned(), released)].into(), Some(id)).await?;
+        transaction.ensure_lease_if(record.is_leased, &destination).await?;
+        transaction.update_group_member((id, &record), &destination).await?;
         let epoch = record.epoch + 1;
         let record = InstanceRecord {
             machine: destination,
@@ -188,7 +183,7 @@ impl Change for ArriveInstance<'_> {
 }
 
 impl Transaction<'_, '_> {
-    /// How a guest gets to its destination.
+    /// Chooses the kind of live migration, or `None` for a move with a restart.
     fn live_move(
         &self,
         record: &InstanceRecord,
@@ -196,74 +191,80 @@ impl Transaction<'_, '_> {
         to: &str,
         mode: MoveMode,
     ) -> Result<Option<LiveMove>, EditError> {
-        match (
-            mode,
-            check_live(record, from, &self.hosts.get(to).map(|host| host.record).unwrap_or_default()),
-        ) {
+        let destination = self.hosts.get(to).map(|host| host.record).unwrap_or_default();
+        match (mode, check_live(record, from, &destination)) {
             (MoveMode::Restart, _) | (MoveMode::Unspecified, Err(_)) => Ok(None),
-            (_, Err(why)) => Err(EditError::Unsupported {
+            (_, Err(reason)) => Err(EditError::Unsupported {
                 machine: to.to_owned(),
-                why: format!("{why}; move it with a restart"),
+                why: format!("{reason}; move it with a restart"),
             }),
             (MoveMode::Paused, Ok(())) => Ok(Some(LiveMove::Paused)),
             (_, Ok(())) => Ok(Some(LiveMove::Running)),
         }
     }
 
-    /// Frees what an instance has at its present destination, and points its volumes and its group at the next one, if any.
+    /// Releases the reservations at the current destination, and points the instance's volumes and group at
+    /// the next one, if any.
     pub(super) async fn change_destination(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
         volumes: Volumes,
         next: Option<&String>,
     ) -> Result<(), EditError> {
-        let mut free = record.destination.iter().map(|before| (before.clone(), Vec::new())).collect();
-        self.redirect(volumes, (next, record.recovers), &mut free).await?;
-        self.free(free, Some(id)).await?;
-        self.tell_group((id, record), next.unwrap_or(&record.machine)).await
+        let mut to_release = record.destination.iter().map(|before| (before.clone(), Vec::new())).collect();
+        self.redirect_replicas(volumes, (next, record.recovers), &mut to_release).await?;
+        self.release_reservations(to_release, Some(id)).await?;
+        self.update_group_member((id, record), next.unwrap_or(&record.machine)).await
     }
 
-    /// Tells the group of an instance where that is from now on. The others go by where it will be, or two that move would come to one place.
-    pub(super) async fn tell_group(
+    /// Updates the instance's node in its group. A move records its destination, so that concurrent moves
+    /// cannot choose the same one.
+    pub(super) async fn update_group_member(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
-        machine: &str,
+        node: &str,
     ) -> Result<(), EditError> {
         let Some(group) = record.group else { return Ok(()) };
         let (version, mut record): (_, GroupRecord) = self.object(Kind::Group, group).await?;
-        record.members.insert(id, machine.to_owned());
+        record.members.insert(id, node.to_owned());
         self.replace((Kind::Group, group), version, &record)
     }
 
-    /// Has the copies of an instance's volumes be at its destination, if it has one. Adds those that lose their room elsewhere to what is free there.
-    async fn redirect(
+    /// Points the volumes' replicas at the new destination, if any. Adds obsolete reservations to
+    /// `to_release`.
+    async fn redirect_replicas(
         &mut self,
         volumes: Volumes,
         (destination, recovers): (Option<&String>, bool),
-        free: &mut BTreeMap<String, Vec<Uuid>>,
+        to_release: &mut BTreeMap<String, Vec<Uuid>>,
     ) -> Result<(), EditError> {
         for (volume, version, before) in volumes {
             if before.machine.is_none() {
-                // There was room for it, and is no copy.
-                free.values_mut().for_each(|left| left.push(volume));
+                // A volume without data has a reservation at the old destination, but no replica.
+                to_release.values_mut().for_each(|released| released.push(volume));
                 continue;
             }
-            // What stays after all keeps its copy, if it is to have one.
+            // A cancelled move keeps the replica if the instance needs one for failover.
             if before.twin.as_ref() == destination || (destination.is_none() && recovers) {
                 continue;
             }
-            if let Some(twin) = &before.twin {
-                free.entry(twin.clone()).or_default().push(volume);
-                let copied_since = (!before.copies.contains(twin)).then_some(version.0);
-                self.put_deletion(volume, twin, &DeletionRecord { copied_since }).await?;
+            if let Some(replica_node) = &before.twin {
+                to_release.entry(replica_node.clone()).or_default().push(volume);
+                let copied_since = (!before.copies.contains(replica_node)).then_some(version.0);
+                self.put_deletion(volume, replica_node, &DeletionRecord { copied_since }).await?;
             }
-            let (twin, copies) = (destination.cloned(), BTreeSet::new());
-            self.replace((Kind::Volume, volume), version, &VolumeRecord { twin, copies, ..before })?;
+            let replica_node = destination.cloned();
+            let copies = BTreeSet::new();
+            self.replace(
+                (Kind::Volume, volume),
+                version,
+                &VolumeRecord { twin: replica_node, copies, ..before },
+            )?;
         }
         Ok(())
     }
 
-    /// The disks of an instance.
+    /// Reads the records of an instance's volumes.
     pub(super) async fn volumes(&mut self, record: &InstanceRecord) -> Result<Volumes, EditError> {
         let mut volumes = Volumes::new();
         for disk in &record.disks {
@@ -273,18 +274,19 @@ impl Transaction<'_, '_> {
         Ok(volumes)
     }
 
-    /// Takes room for an instance with all of its disks at another machine. Within each preferred set, the one that has their copies comes first.
-    async fn destination(
+    /// Reserves capacity for an instance and its disks on another node. Within each preferred set, nodes that
+    /// already hold replicas are tried first.
+    async fn reserve_destination(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
         volumes: &[(Uuid, Version, VolumeRecord)],
-        machine: Option<&str>,
+        node: Option<&str>,
         preferences: &[Option<BTreeSet<String>>],
     ) -> Result<String, EditError> {
         let hosts = self.hosts.all().await?;
-        let twins: BTreeSet<String> =
+        let replica_nodes: BTreeSet<String> =
             volumes.iter().filter_map(|(_, _, volume)| volume.twin.clone()).collect();
-        let is_other = |name: &&String| **name != record.machine && !twins.contains(*name);
+        let is_other = |name: &&String| **name != record.machine && !replica_nodes.contains(*name);
         let others: BTreeSet<String> = hosts.keys().filter(is_other).cloned().collect();
         let group = match record.group {
             Some(group) => Some(self.object::<GroupRecord>(Kind::Group, group).await?.1),
@@ -292,30 +294,33 @@ impl Transaction<'_, '_> {
         };
         let mut members = group.as_ref().map(|group| group.members.clone()).unwrap_or_default();
         members.remove(&id);
-        let (own, mut refused) = (size(record), None);
-        let all: BTreeMap<Uuid, u64> =
+        let compute = compute_resources(record);
+        let mut last_refusals = None;
+        let sizes_gib: BTreeMap<Uuid, u64> =
             volumes.iter().map(|(id, _, volume)| (*id, gib(volume.size_bytes))).collect();
         let within = |set: &Option<BTreeSet<String>>| {
-            [&twins, &others].map(|nodes| nodes & set.as_ref().unwrap_or(nodes))
+            [&replica_nodes, &others].map(|nodes| nodes & set.as_ref().unwrap_or(nodes))
         };
         let choices: Vec<_> = preferences.iter().flat_map(within).collect();
-        for among in choices.iter().filter(|among| !among.is_empty()) {
-            let is_there =
-                |volume: &VolumeRecord| volume.twin.as_ref().is_some_and(|twin| among.contains(twin));
-            let new = volumes.iter().filter(|(_, _, volume)| !is_there(volume));
-            let disk_gib = new.map(|(_, _, volume)| gib(volume.size_bytes)).sum();
-            let group = group.as_ref().map(|group| group.as_rule(&members));
-            let resources = Resources { disk_gib, ..own };
-            let wish = PlacementRequest { resources, machine, among: Some(among), zone: None, group };
-            let take = |reserved: &mut ReservedRecord| {
-                reserved.instances.insert(id, own);
-                reserved.volumes.extend(&all);
+        for candidates in choices.iter().filter(|candidates| !candidates.is_empty()) {
+            let is_replicated = |volume: &VolumeRecord| {
+                volume.twin.as_ref().is_some_and(|replica_node| candidates.contains(replica_node))
             };
-            match self.settle(&wish, take).await {
-                Err(EditError::NoRoom(why)) => refused = Some(why),
-                settled => return settled,
+            let to_copy = volumes.iter().filter(|(_, _, volume)| !is_replicated(volume));
+            let disk_gib = to_copy.map(|(_, _, volume)| gib(volume.size_bytes)).sum();
+            let group = group.as_ref().map(|group| group.as_rule(&members));
+            let resources = Resources { disk_gib, ..compute };
+            let request =
+                PlacementRequest { resources, machine: node, among: Some(candidates), zone: None, group };
+            let add_reservation = |reserved: &mut ReservedRecord| {
+                reserved.instances.insert(id, compute);
+                reserved.volumes.extend(&sizes_gib);
+            };
+            match self.schedule(&request, add_reservation).await {
+                Err(EditError::Unschedulable(reason)) => last_refusals = Some(reason),
+                result => return result,
             }
         }
-        Err(refused.map_or(EditError::Alone, EditError::NoRoom))
+        Err(last_refusals.map_or(EditError::NoOtherNode, EditError::Unschedulable))
     }
 }

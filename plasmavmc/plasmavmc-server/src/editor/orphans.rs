@@ -1,4 +1,5 @@
-//! Orphans: volumes whose files lie on a node where no record expects them, as after a restore. An operator adopts or discards them.
+//! Orphans: volume files on a node where no record expects them, for example after a database restore. An
+//! operator adopts or discards them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +7,7 @@ use metadata_store::Version;
 use plasmavmc_proto::v1::CreateVolumeRequest;
 use uuid::Uuid;
 
-use super::{Change, EditError, instances::size, transaction::Transaction};
+use super::{Change, EditError, instances::compute_resources, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -16,93 +17,96 @@ use crate::{
     spec,
 };
 
-/// Makes an orphan a volume where it lies. If it has a record, that moves there, with its instance. No file is deleted or copied.
+/// Turns an orphan into a volume on its node. If the volume has a record, the record and its instance are
+/// reassigned to that node. No file is deleted or copied.
 #[derive(Debug)]
 pub(crate) struct AdoptVolume<'a> {
     pub(crate) id: Uuid,
-    pub(crate) machine: &'a str,
-    /// For one without a record.
+    pub(crate) node: &'a str,
+    /// The volume's name, used only if it has no record.
     pub(crate) name: &'a str,
 }
 
 impl Change for AdoptVolume<'_> {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let Self { id, machine, name } = *self;
+        let Self { id, node, name } = *self;
         let key = keys::object(Kind::Volume, transaction.project, id);
-        if let Some((_, known)) = transaction.records.read::<VolumeRecord>(&key).await? {
-            return transaction.relocate(id, known.instance, machine).await;
+        if let Some((_, existing)) = transaction.records.read::<VolumeRecord>(&key).await? {
+            return transaction.relocate(id, existing.instance, node).await;
         }
-        let size_bytes = transaction.take_orphans(machine, &[id]).await?;
+        let size_bytes = transaction.take_orphans(node, &[id]).await?;
         let request =
             CreateVolumeRequest { name: name.to_owned(), size_bytes, ..CreateVolumeRequest::default() };
-        let record = VolumeRecord { machine: Some(machine.to_owned()), ..spec::new_volume(&request, None)? };
+        let record = VolumeRecord { machine: Some(node.to_owned()), ..spec::new_volume(&request, None)? };
         transaction.add_volume_as(id, record).await?;
-        transaction.reserve(machine, |reserved| reserved.volumes.extend([(id, gib(size_bytes))])).await
+        transaction.reserve(node, |reserved| reserved.volumes.extend([(id, gib(size_bytes))])).await
     }
 }
 
-/// Orders the deletion of an orphan.
+/// Requests the deletion of an orphan's files.
 #[derive(Debug)]
 pub(crate) struct DiscardVolume<'a> {
     pub(crate) id: Uuid,
-    pub(crate) machine: &'a str,
+    pub(crate) node: &'a str,
 }
 
 impl Change for DiscardVolume<'_> {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        transaction.take_orphans(self.machine, &[self.id]).await?;
-        transaction.order_deletion(self.id, self.machine).await
+        transaction.take_orphans(self.node, &[self.id]).await?;
+        transaction.request_file_deletion(self.id, self.node).await
     }
 }
 
 impl Transaction<'_, '_> {
-    /// Takes volumes off a node's list of orphans, and returns their size.
-    async fn take_orphans(&mut self, machine: &str, ids: &[Uuid]) -> Result<u64, EditError> {
-        let key = keys::orphans(machine);
+    /// Removes volumes from a node's orphan list and returns their total size.
+    async fn take_orphans(&mut self, node: &str, ids: &[Uuid]) -> Result<u64, EditError> {
+        let key = keys::orphans(node);
         let (version, mut orphans): (_, OrphansRecord) = self.records.read(&key).await?.unwrap_or_default();
         let mut size_bytes = 0;
         for id in ids {
             size_bytes += orphans
                 .volumes
                 .remove(id)
-                .ok_or_else(|| EditError::NoOrphan { volume: *id, machine: machine.to_owned() })?;
+                .ok_or_else(|| EditError::NotAnOrphan { volume: *id, machine: node.to_owned() })?;
         }
         self.records.replace(key, version, &orphans)?;
         Ok(size_bytes)
     }
 
-    /// Has the records say that a volume is on a node, and so are its instance and all other disks of that.
-    async fn relocate(&mut self, id: Uuid, instance: Option<Uuid>, machine: &str) -> Result<(), EditError> {
-        let (mut ids, mut taken, mut left) = (vec![id], ReservedRecord::default(), BTreeSet::new());
+    /// Reassigns a volume to a node, along with its instance and that instance's other disks.
+    async fn relocate(&mut self, id: Uuid, instance: Option<Uuid>, node: &str) -> Result<(), EditError> {
+        let mut ids = vec![id];
+        let mut reservations = ReservedRecord::default();
+        let mut old_nodes = BTreeSet::new();
         if let Some(instance) = instance {
             let (version, record) = self.instance(instance).await?;
             ids = record.disks.iter().map(|disk| disk.volume).collect();
-            taken.instances.insert(instance, size(&record));
-            left.extend(record.destination.iter().chain([&record.machine]).cloned());
-            self.watch_if(record.is_leased, machine).await?;
-            self.tell_group((instance, &record), machine).await?;
+            reservations.instances.insert(instance, compute_resources(&record));
+            old_nodes.extend(record.destination.iter().chain([&record.machine]).cloned());
+            self.ensure_lease_if(record.is_leased, node).await?;
+            self.update_group_member((instance, &record), node).await?;
             let moved = InstanceRecord {
-                machine: machine.to_owned(),
+                machine: node.to_owned(),
                 destination: None,
                 epoch: record.epoch + 1,
                 ..record
             };
-            self.order(instance, version, moved, "move")?;
+            self.bump_generation(instance, version, moved, "move")?;
         }
         let mut orphans = Vec::new();
         for volume in ids.iter().copied() {
             let (version, before): (Version, VolumeRecord) = self.object(Kind::Volume, volume).await?;
-            taken.volumes.insert(volume, gib(before.size_bytes));
-            left.extend(before.machine.iter().chain(&before.twin).cloned());
+            reservations.volumes.insert(volume, gib(before.size_bytes));
+            old_nodes.extend(before.machine.iter().chain(&before.twin).cloned());
             if before.machine.is_some() || volume == id {
-                // A complete copy is as good as an orphan.
-                orphans.extend((!before.copies.contains(machine)).then_some(volume));
+                // An in-sync replica on the node can be adopted without being an orphan.
+                orphans.extend((!before.copies.contains(node)).then_some(volume));
                 let moved = VolumeRecord {
-                    machine: Some(machine.to_owned()),
+                    machine: Some(node.to_owned()),
                     twin: None,
                     copies: BTreeSet::new(),
                     ..before
@@ -110,14 +114,14 @@ impl Transaction<'_, '_> {
                 self.replace((Kind::Volume, volume), version, &moved)?;
             }
         }
-        self.take_orphans(machine, &orphans).await?;
-        left.remove(machine);
-        let freed: BTreeMap<_, _> = left.into_iter().map(|left| (left, ids.clone())).collect();
-        self.free(freed, instance).await?;
-        let take = |reserved: &mut ReservedRecord| {
-            reserved.instances.extend(taken.instances);
-            reserved.volumes.extend(taken.volumes);
+        self.take_orphans(node, &orphans).await?;
+        old_nodes.remove(node);
+        let freed: BTreeMap<_, _> = old_nodes.into_iter().map(|old_node| (old_node, ids.clone())).collect();
+        self.release_reservations(freed, instance).await?;
+        let add_reservation = |reserved: &mut ReservedRecord| {
+            reserved.instances.extend(reservations.instances);
+            reserved.volumes.extend(reservations.volumes);
         };
-        self.reserve(machine, take).await
+        self.reserve(node, add_reservation).await
     }
 }

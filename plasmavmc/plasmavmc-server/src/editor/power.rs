@@ -1,4 +1,4 @@
-//! Orders about what an instance's processors do.
+//! Power actions on instances.
 
 use uuid::Uuid;
 
@@ -8,60 +8,63 @@ use crate::{
     spec,
 };
 
-/// What an instance is to do. Each order counts, also one for what is wanted already: the guest may have switched itself off.
+/// A power action. Each starts a new generation even if the desired state is unchanged, because the guest may
+/// have powered itself off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PowerOrder {
+pub(crate) enum PowerAction {
     Start,
-    /// The guest may take so long to switch itself off.
+    /// Shuts the guest down, forcibly after the timeout.
     Stop {
-        patience_s: u32,
+        timeout_s: u32,
     },
-    /// The same, and starts it again.
+    /// Shuts the guest down like `Stop`, then starts it again.
     Restart {
-        patience_s: u32,
+        timeout_s: u32,
     },
     Pause,
     Resume,
 }
 
-/// Gives an instance an order.
+/// Applies a power action to an instance.
 #[derive(Debug)]
 pub(crate) struct SetPower {
     pub(crate) id: Uuid,
-    pub(crate) order: PowerOrder,
+    pub(crate) action: PowerAction,
 }
 
 impl Change for SetPower {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let (version, mut record) = transaction.instance(self.id).await?;
-        let change = match self.order {
-            PowerOrder::Start => {
+        let change = match self.action {
+            PowerAction::Start => {
                 record.power = Power::Running;
                 "start"
             }
-            PowerOrder::Stop { patience_s } => {
-                (record.power, record.patience_s) = (Power::Off, spec::patience(patience_s)?);
+            PowerAction::Stop { timeout_s } => {
+                record.patience_s = spec::validate_shutdown_timeout(timeout_s)?;
+                record.power = Power::Off;
                 "stop"
             }
-            PowerOrder::Restart { patience_s } => {
-                (record.power, record.patience_s) = (Power::Running, spec::patience(patience_s)?);
+            PowerAction::Restart { timeout_s } => {
+                record.patience_s = spec::validate_shutdown_timeout(timeout_s)?;
+                record.power = Power::Running;
                 record.restarts += 1;
                 "restart"
             }
-            PowerOrder::Pause | PowerOrder::Resume if record.power == Power::Off => {
-                return Err(EditError::Off);
+            PowerAction::Pause | PowerAction::Resume if record.power == Power::Off => {
+                return Err(EditError::InstanceOff);
             }
-            PowerOrder::Pause => {
+            PowerAction::Pause => {
                 record.power = Power::Paused;
                 "pause"
             }
-            PowerOrder::Resume => {
+            PowerAction::Resume => {
                 record.power = Power::Running;
                 "resume"
             }
         };
-        transaction.order(self.id, version, record, change)
+        transaction.bump_generation(self.id, version, record, change)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use photon_records::MetadataKind;
 
-use super::{Change, EditError, read::all, transaction::Transaction};
+use super::{Change, EditError, read::collection_prefix, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -14,69 +14,78 @@ use crate::{
     spec,
 };
 
-/// What the deletion of a key pair, a group or a template adds to a commit.
-const OPERATIONS_OF_ONE: usize = 8;
+/// The store operations needed to delete one key pair, group or template.
+const OPERATIONS_PER_DELETION: usize = 8;
 
-/// Changes how much a project may have. What is not named stays as it is.
+/// Sets the listed quotas of a project and leaves the others unchanged.
 #[derive(Debug)]
 pub(crate) struct LimitProject<'a> {
     pub(crate) limits: &'a HashMap<String, u64>,
 }
 
 impl Change for LimitProject<'_> {
-    type Made = QuotaUsage;
+    type Output = QuotaUsage;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<QuotaUsage, EditError> {
         let mut resource_limits = HashMap::new();
         for (name, &limit) in self.limits {
             if let Some(kind) = MetadataKind::from_name(name) {
-                transaction.held.limit_metadata(kind, limit);
+                transaction.usage.limit_metadata(kind, limit);
             } else {
                 resource_limits.insert(name.clone(), limit);
             }
         }
-        for (quota, limit) in spec::limits(&resource_limits)? {
-            transaction.held.limit(quota, limit);
+        for (quota, limit) in spec::parse_limits(&resource_limits)? {
+            transaction.usage.limit(quota, limit);
         }
-        Ok(transaction.held.clone())
+        Ok(transaction.usage.clone())
     }
 }
 
-/// Closes a project for good. It has nothing then, and never will.
+/// Permanently closes a project to new resources, and deletes its key pairs, groups and templates.
 #[derive(Debug)]
 pub(crate) struct CloseProject {
-    /// Nothing is changed. The answer is the one that there would be.
-    pub(crate) is_trial: bool,
+    /// Only check whether the project could be closed.
+    pub(crate) is_dry_run: bool,
 }
 
 impl Change for CloseProject {
-    /// Whether nothing is left. What does not fit into one commit needs another one.
-    type Made = bool;
+    /// Whether the cleanup is complete. If not, the caller must repeat the change.
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
-        if self.is_trial {
-            transaction.held.clone().close(&DELETION_BLOCKERS)?;
+        if self.is_dry_run {
+            transaction.usage.clone().close(&DELETION_BLOCKERS)?;
             return Ok(true);
         }
-        transaction.held.close(&DELETION_BLOCKERS)?;
-        let (store, project) = (transaction.records.store(), Some(transaction.project));
-        for found in all::<KeyPairRecord>(store, &keys::all(Kind::KeyPair, project)).await? {
-            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
+        transaction.usage.close(&DELETION_BLOCKERS)?;
+        let store = transaction.records.store();
+        let project = Some(transaction.project);
+        for stored in
+            collection_prefix::<KeyPairRecord>(store, &keys::collection_prefix(Kind::KeyPair, project))
+                .await?
+        {
+            if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);
             }
-            transaction.remove_key_pair(found.id, (found.version, &found.record)).await?;
+            transaction.remove_key_pair(stored.id, (stored.version, &stored.record)).await?;
         }
-        for found in all::<GroupRecord>(store, &keys::all(Kind::Group, project)).await? {
-            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
+        for stored in
+            collection_prefix::<GroupRecord>(store, &keys::collection_prefix(Kind::Group, project)).await?
+        {
+            if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);
             }
-            transaction.remove_group(found.id, (found.version, &found.record)).await?;
+            transaction.remove_group(stored.id, (stored.version, &stored.record)).await?;
         }
-        for found in all::<TemplateRecord>(store, &keys::all(Kind::Template, project)).await? {
-            if !transaction.records.has_room_for(OPERATIONS_OF_ONE) {
+        for stored in
+            collection_prefix::<TemplateRecord>(store, &keys::collection_prefix(Kind::Template, project))
+                .await?
+        {
+            if !transaction.records.has_capacity_for(OPERATIONS_PER_DELETION) {
                 return Ok(false);
             }
-            transaction.remove_template(found.id, (found.version, &found.record)).await?;
+            transaction.remove_template(stored.id, (stored.version, &stored.record)).await?;
         }
         Ok(true)
     }

@@ -1,4 +1,4 @@
-//! Instances that are started elsewhere when their machine is lost, and the leases that decide who may run them.
+//! Failover of instances from lost nodes, and the leases that decide which node may run them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use metadata_store::Version;
 use plasmavmc_placement::{PlacementRequest, Resources};
 use uuid::Uuid;
 
-use super::{Change, EditError, Stored, instances::size, transaction::Transaction};
+use super::{Change, EditError, Stored, instances::compute_resources, transaction::Transaction};
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -18,78 +18,83 @@ use crate::{
     quota::gib,
 };
 
-/// Puts an instance of a lost machine at another one that has all of its data.
+/// Reassigns an instance from a lost node to one that has replicas of all its volumes.
 #[derive(Debug)]
 pub(crate) struct RecoverInstance<'a> {
     pub(crate) id: Uuid,
-    /// The machine that is lost.
-    pub(crate) lost: &'a str,
-    /// The machine that has taken its lease.
+    pub(crate) lost_node: &'a str,
+    /// The node that has taken over the lost node's lease.
     pub(crate) owner: &'a str,
 }
 
-/// What has become of an instance of a lost machine.
+/// The outcome of a failover attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Recovery {
-    /// It is at this machine from now on.
-    At(String),
-    /// It waits for its own: it is not to be started elsewhere, or nobody else has all of its data.
-    Stays,
-    /// Another machine decides.
-    NotOurs,
+    /// The instance now belongs to this node.
+    MovedTo(String),
+    /// The instance waits for its node: failover is disabled, or no other node has all of its data.
+    NotMoved,
+    /// The caller does not hold the lost node's lease.
+    NotLeaseOwner,
 }
 
 impl Change for RecoverInstance<'_> {
-    type Made = Recovery;
+    type Output = Recovery;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Recovery, EditError> {
-        let Self { id, lost, owner } = *self;
-        let lease = keys::lease(lost);
-        match transaction.records.read::<LeaseRecord>(&lease).await? {
-            Some((version, record)) if record.owner == owner => transaction.records.keep(lease, version),
-            _ => return Ok(Recovery::NotOurs),
+        let Self { id, lost_node, owner } = *self;
+        let lease_key = keys::lease(lost_node);
+        match transaction.records.read::<LeaseRecord>(&lease_key).await? {
+            Some((version, record)) if record.owner == owner => {
+                transaction.records.require_unchanged(lease_key, version)
+            }
+            _ => return Ok(Recovery::NotLeaseOwner),
         }
         let key = keys::object(Kind::Instance, transaction.project, id);
-        let found = transaction.records.read::<InstanceRecord>(&key).await?;
-        let may_run = |record: &InstanceRecord| record.recovers && record.is_leased && !record.is_going;
-        let found = found.filter(|(_, record)| record.machine == lost && may_run(record));
-        let Some((version, record)) = found else { return Ok(Recovery::Stays) };
-        let data = transaction.data(&record, lost).await?;
-        if data.machines.is_empty() {
-            return Ok(Recovery::Stays);
+        let entry = transaction.records.read::<InstanceRecord>(&key).await?;
+        let can_fail_over = |record: &InstanceRecord| record.recovers && record.is_leased && !record.is_going;
+        let entry = entry.filter(|(_, record)| record.machine == lost_node && can_fail_over(record));
+        let Some((version, record)) = entry else { return Ok(Recovery::NotMoved) };
+        let disks = transaction.failover_disks(&record, lost_node).await?;
+        if disks.nodes.is_empty() {
+            return Ok(Recovery::NotMoved);
         }
-        let machine = transaction.rehouse((id, &record), &data, lost).await?;
-        transaction.watch_if(true, &machine).await?;
-        for (volume, version, before) in data.volumes {
-            // What the lost machine has may be made a copy again when it is back.
-            let (machine, twin) = (Some(machine.clone()), Some(lost.to_owned()));
-            let record = VolumeRecord { machine, twin, copies: BTreeSet::new(), ..before };
+        let node = transaction.reschedule((id, &record), &disks, lost_node).await?;
+        transaction.ensure_lease_if(true, &node).await?;
+        for (volume, version, before) in disks.volumes {
+            // The lost node's file can become a replica when that node returns.
+            let node = Some(node.clone());
+            let replica_node = Some(lost_node.to_owned());
+            let record =
+                VolumeRecord { machine: node, twin: replica_node, copies: BTreeSet::new(), ..before };
             transaction.replace((Kind::Volume, volume), version, &record)?;
         }
-        transaction.lose_snapshots(id, lost).await?;
-        let (epoch, destination) = (record.epoch + 1, None);
-        let record = InstanceRecord { machine: machine.clone(), destination, epoch, ..record };
-        transaction.order(id, version, record, "recover")?;
-        Ok(Recovery::At(machine))
+        transaction.fail_snapshots(id, lost_node).await?;
+        let epoch = record.epoch + 1;
+        let destination = None;
+        let record = InstanceRecord { machine: node.clone(), destination, epoch, ..record };
+        transaction.bump_generation(id, version, record, "recover")?;
+        Ok(Recovery::MovedTo(node))
     }
 }
 
-/// Has an instance be leased from now on if its owner wants it to recover, or not any more. Returns whether it is.
+/// Sets an instance's `is_leased` to match its `recovers` setting, and returns the new value.
 ///
-/// Its machine does this when that cannot be wrong: no guest runs, or one that ends with the lease.
+/// The instance's node commits this only when it is safe: either no guest is running, or the guest will stop
+/// when the lease expires.
 #[derive(Debug)]
-pub(crate) struct SettleLease<'a> {
+pub(crate) struct SyncLeaseMode<'a> {
     pub(crate) id: Uuid,
-    pub(crate) machine: &'a str,
+    pub(crate) node: &'a str,
 }
 
-impl Change for SettleLease<'_> {
-    type Made = bool;
+impl Change for SyncLeaseMode<'_> {
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
-        let Self { id, machine } = *self;
+        let Self { id, node } = *self;
         let (version, before) = transaction.instance(id).await?;
-        if before.machine != machine {
+        if before.machine != node {
             return Err(EditError::Missing { kind: Kind::Instance, named: id.to_string() });
         }
         let is_leased = before.recovers;
@@ -97,76 +102,78 @@ impl Change for SettleLease<'_> {
             return Ok(is_leased);
         }
         if is_leased {
-            let lease = keys::lease(machine);
-            let found = transaction.records.read::<LeaseRecord>(&lease).await?;
-            let (version, record) = found.unwrap_or_else(|| (Version::ABSENT, LeaseRecord::new(machine)));
-            // Whoever is about to give it up sees that it has changed.
-            transaction.records.replace(lease, version, &record)?;
+            let lease_key = keys::lease(node);
+            let entry = transaction.records.read::<LeaseRecord>(&lease_key).await?;
+            let (version, record) = entry.unwrap_or_else(|| (Version::ABSENT, LeaseRecord::new(node)));
+            // Rewrite the lease, so that a concurrent release conflicts.
+            transaction.records.replace(lease_key, version, &record)?;
         }
         transaction.replace((Kind::Instance, id), version, &InstanceRecord { is_leased, ..before })?;
         Ok(is_leased)
     }
 }
 
-/// Gives up the lease of a machine, unless somebody has put something there since that was looked at. Returns whether there is none any more.
+/// Releases a node's lease, unless its reservations have changed since the caller read them. Returns whether
+/// the lease is gone.
 #[derive(Debug)]
 pub(crate) struct EndLease<'a> {
-    pub(crate) machine: &'a str,
+    pub(crate) node: &'a str,
     pub(crate) owner: &'a str,
-    /// What was reserved there.
+    /// The version of the node's reservations that the caller read.
     pub(crate) reserved: Version,
 }
 
 impl Change for EndLease<'_> {
-    type Made = bool;
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
-        let (lease, reserved) = (keys::lease(self.machine), keys::reserved(self.machine));
-        let Some((version, record)) = transaction.records.read::<LeaseRecord>(&lease).await? else {
+        let lease_key = keys::lease(self.node);
+        let reserved_key = keys::reserved(self.node);
+        let Some((version, record)) = transaction.records.read::<LeaseRecord>(&lease_key).await? else {
             return Ok(true);
         };
-        let found = transaction.records.read::<ReservedRecord>(&reserved).await?;
-        let found = found.map_or(Version::ABSENT, |(version, _)| version);
-        if record.owner != self.owner || found != self.reserved {
+        let entry = transaction.records.read::<ReservedRecord>(&reserved_key).await?;
+        let reserved_version = entry.map_or(Version::ABSENT, |(version, _)| version);
+        if record.owner != self.owner || reserved_version != self.reserved {
             return Ok(false);
         }
-        transaction.records.keep(reserved, found);
-        transaction.records.delete(lease, version);
+        transaction.records.require_unchanged(reserved_key, reserved_version);
+        transaction.records.delete(lease_key, version);
         Ok(true)
     }
 }
 
-/// The disks of an instance, and where it could be.
-struct Data {
-    /// Those that have data somewhere.
+/// An instance's disks and the nodes that it can fail over to.
+struct FailoverDisks {
+    /// The volumes that have data.
     volumes: Vec<(Uuid, Version, VolumeRecord)>,
-    /// The sizes of the others.
+    /// The sizes of the volumes that have no data yet.
     new_gib: BTreeMap<Uuid, u64>,
-    /// They have all of it.
-    machines: BTreeSet<String>,
+    /// The nodes with in-sync replicas of all of `volumes`.
+    nodes: BTreeSet<String>,
 }
 
 impl Transaction<'_, '_> {
-    /// Makes sure that others notice when a machine is lost, if something there is leased.
-    pub(super) async fn watch_if(&mut self, is_leased: bool, machine: &str) -> Result<(), EditError> {
+    /// For a leased instance, ensures that the node has a lease, so that other nodes detect its loss.
+    pub(super) async fn ensure_lease_if(&mut self, is_leased: bool, node: &str) -> Result<(), EditError> {
         if !is_leased {
             return Ok(());
         }
-        let lease = keys::lease(machine);
-        match self.records.read::<LeaseRecord>(&lease).await? {
-            Some((version, _)) => self.records.keep(lease, version),
-            None => self.records.create(lease, &LeaseRecord::new(machine))?,
+        let lease_key = keys::lease(node);
+        match self.records.read::<LeaseRecord>(&lease_key).await? {
+            Some((version, _)) => self.records.require_unchanged(lease_key, version),
+            None => self.records.create(lease_key, &LeaseRecord::new(node))?,
         }
         Ok(())
     }
 
-    /// Snapshots are in the files of the lost machine alone.
-    async fn lose_snapshots(&mut self, instance: Uuid, lost: &str) -> Result<(), EditError> {
+    /// Marks an instance's snapshots as failed, because they exist only on the lost node.
+    async fn fail_snapshots(&mut self, instance: Uuid, lost_node: &str) -> Result<(), EditError> {
         let snapshots = self.snapshots_of(instance).await?;
-        let left = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
+        let is_live = |state| matches!(state, SnapshotState::Wanted | SnapshotState::Ready);
         for Stored { id, version, record, .. } in snapshots {
-            if left(record.state) {
-                let error = format!("it was at node {lost}, which was lost");
+            if is_live(record.state) {
+                let error = format!("it was at node {lost_node}, which was lost");
                 let record = SnapshotRecord { state: SnapshotState::Failed, error, ..record };
                 self.replace((Kind::Snapshot, id), version, &record)?;
             }
@@ -174,68 +181,75 @@ impl Transaction<'_, '_> {
         Ok(())
     }
 
-    /// Looks for all data of an instance whose machine is lost.
-    async fn data(&mut self, record: &InstanceRecord, lost: &str) -> Result<Data, EditError> {
+    /// Finds the replicas of an instance whose node is lost.
+    async fn failover_disks(
+        &mut self,
+        record: &InstanceRecord,
+        lost_node: &str,
+    ) -> Result<FailoverDisks, EditError> {
         let hosts = self.hosts.all().await?;
-        let machines = hosts.keys().filter(|name| *name != lost).cloned().collect();
-        let mut data = Data { volumes: Vec::new(), new_gib: BTreeMap::new(), machines };
+        let nodes = hosts.keys().filter(|name| *name != lost_node).cloned().collect();
+        let mut disks = FailoverDisks { volumes: Vec::new(), new_gib: BTreeMap::new(), nodes };
         for disk in &record.disks {
             let (version, volume): (_, VolumeRecord) = self.object(Kind::Volume, disk.volume).await?;
             if volume.machine.is_some() {
-                data.machines.retain(|machine| volume.copies.contains(machine));
-                data.volumes.push((disk.volume, version, volume));
+                disks.nodes.retain(|node| volume.copies.contains(node));
+                disks.volumes.push((disk.volume, version, volume));
             } else {
-                data.new_gib.insert(disk.volume, gib(volume.size_bytes));
+                disks.new_gib.insert(disk.volume, gib(volume.size_bytes));
             }
         }
-        Ok(data)
+        Ok(disks)
     }
 
-    /// Chooses another machine for an instance, and moves there what it takes and what it is to its group.
-    async fn rehouse(
+    /// Chooses another node for an instance, and moves its reservation and group membership there.
+    async fn reschedule(
         &mut self,
         (id, record): (Uuid, &InstanceRecord),
-        data: &Data,
-        lost: &str,
+        disks: &FailoverDisks,
+        lost_node: &str,
     ) -> Result<String, EditError> {
         let mut group = match record.group {
             Some(group) => Some((group, self.object::<GroupRecord>(Kind::Group, group).await?)),
             None => None,
         };
-        // Those that are at the lost machine as well are nowhere.
+        // Members on the lost node do not constrain the placement.
         let members = group.as_ref().map(|(_, (_, group))| &group.members).into_iter().flatten();
-        let others = members.filter(|(other, machine)| **other != id && *machine != lost);
-        let others: BTreeMap<Uuid, String> =
-            others.map(|(other, machine)| (*other, machine.clone())).collect();
-        let own = size(record);
-        let wish = PlacementRequest {
-            resources: Resources { disk_gib: data.new_gib.values().sum(), ..own },
+        let others = members.filter(|(other, node)| **other != id && *node != lost_node);
+        let others: BTreeMap<Uuid, String> = others.map(|(other, node)| (*other, node.clone())).collect();
+        let compute = compute_resources(record);
+        let request = PlacementRequest {
+            resources: Resources { disk_gib: disks.new_gib.values().sum(), ..compute },
             machine: None,
-            among: Some(&data.machines),
+            among: Some(&disks.nodes),
             zone: None,
             group: group.as_ref().map(|(_, (_, group))| group.as_rule(&others)),
         };
-        let take = |reserved: &mut ReservedRecord| {
-            reserved.instances.insert(id, own);
-            reserved.volumes.extend(&data.new_gib);
+        let add_reservation = |reserved: &mut ReservedRecord| {
+            reserved.instances.insert(id, compute);
+            reserved.volumes.extend(&disks.new_gib);
         };
-        let machine = match &record.destination {
-            // It has room there already.
-            Some(destination) if data.machines.contains(destination) => destination.clone(),
-            _ => self.settle(&wish, take).await?,
+        let node = match &record.destination {
+            // The destination of a pending move already has a reservation.
+            Some(destination) if disks.nodes.contains(destination) => destination.clone(),
+            _ => self.schedule(&request, add_reservation).await?,
         };
-        if let Some(other) = record.destination.as_ref().filter(|other| **other != machine) {
-            self.free([(other.clone(), data.new_gib.keys().copied().collect())].into(), Some(id)).await?;
+        if let Some(other) = record.destination.as_ref().filter(|other| **other != node) {
+            self.release_reservations(
+                [(other.clone(), disks.new_gib.keys().copied().collect())].into(),
+                Some(id),
+            )
+            .await?;
         }
-        let give_back = |reserved: &mut ReservedRecord| {
+        let release = |reserved: &mut ReservedRecord| {
             reserved.instances.remove(&id);
-            reserved.volumes.retain(|volume, _| !data.new_gib.contains_key(volume));
+            reserved.volumes.retain(|volume, _| !disks.new_gib.contains_key(volume));
         };
-        self.reserve(lost, give_back).await?;
+        self.reserve(lost_node, release).await?;
         if let Some((group, (version, record))) = &mut group {
-            record.members.insert(id, machine.clone());
+            record.members.insert(id, node.clone());
             self.replace((Kind::Group, *group), *version, record)?;
         }
-        Ok(machine)
+        Ok(node)
     }
 }

@@ -1,4 +1,5 @@
-//! Instances that go: first nobody can use them any more, and when their machine has nothing of them left, their records go.
+//! Two-phase instance deletion: the instance is first marked as deleting, and its records are removed once
+//! its node has cleaned up.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError,
-    transaction::{Transaction, expect},
+    transaction::{Transaction, check_version},
 };
 use crate::{
     metadata::{
@@ -17,7 +18,7 @@ use crate::{
     quota::Quota,
 };
 
-/// Has the machine of an instance delete it. Again, it changes nothing.
+/// Marks an instance for deletion by its node. Idempotent.
 #[derive(Debug)]
 pub(crate) struct DeleteInstance {
     pub(crate) id: Uuid,
@@ -25,28 +26,28 @@ pub(crate) struct DeleteInstance {
 }
 
 impl Change for DeleteInstance {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let (version, record): (_, InstanceRecord) = transaction.object(Kind::Instance, self.id).await?;
         if record.is_going {
             return Ok(record);
         }
-        expect(self.expected, version)?;
-        // Its report is outdated now. And a full database takes only commits that delete something.
-        transaction.records.delete_along(keys::guest(&record.machine, self.id));
-        transaction.order(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
+        check_version(self.expected, version)?;
+        // The report is now stale. Also, a full database only accepts commits that include a deletion.
+        transaction.records.delete_unchecked(keys::guest(&record.machine, self.id));
+        transaction.bump_generation(self.id, version, InstanceRecord { is_going: true, ..record }, "delete")
     }
 }
 
-/// Takes away the records of an instance that is being deleted, and of which its machine has nothing left. Again, it changes nothing.
+/// Removes the records of a deleting instance after its node has cleaned up. Idempotent.
 #[derive(Debug)]
-pub(crate) struct ForgetInstance {
+pub(crate) struct PurgeInstance {
     pub(crate) id: Uuid,
 }
 
-impl Change for ForgetInstance {
-    type Made = ();
+impl Change for PurgeInstance {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
@@ -55,26 +56,26 @@ impl Change for ForgetInstance {
             return Ok(());
         };
         if !record.is_going {
-            return Err(EditError::Wanted);
+            return Err(EditError::NotDeleted);
         }
-        let free = transaction.release_disks(id, &record).await?;
+        let released = transaction.release_disks(id, &record).await?;
         transaction.remove_snapshots(id).await?;
         transaction.leave_group(id, &record).await?;
-        let give_back = |reserved: &mut ReservedRecord| {
+        let release = |reserved: &mut ReservedRecord| {
             reserved.instances.remove(&id);
-            reserved.volumes.retain(|volume, _| !free.contains(volume));
+            reserved.volumes.retain(|volume, _| !released.contains(volume));
         };
-        transaction.reserve(&record.machine, give_back).await?;
-        transaction.held.lose(Quota::Instances, 1);
-        transaction.held.lose(Quota::Cpus, record.cpus.into());
-        transaction.held.lose(Quota::MemoryMib, record.memory_mib.into());
+        transaction.reserve(&record.machine, release).await?;
+        transaction.usage.release(Quota::Instances, 1);
+        transaction.usage.release(Quota::Cpus, record.cpus.into());
+        transaction.usage.release(Quota::MemoryMib, record.memory_mib.into());
         transaction.rename(Kind::Instance, id, &record.name, "").await?;
         for image in record.image.into_iter().chain(record.cdrom) {
-            transaction.release(image, id);
+            transaction.release_image_reference(image, id);
         }
-        transaction.records.delete_along(keys::guest(&record.machine, id));
+        transaction.records.delete_unchecked(keys::guest(&record.machine, id));
         if !record.token.is_empty() {
-            transaction.records.delete_along(record.token);
+            transaction.records.delete_unchecked(record.token);
         }
         transaction.remove(Kind::Instance, id, version);
         Ok(())
@@ -82,32 +83,35 @@ impl Change for ForgetInstance {
 }
 
 impl Transaction<'_, '_> {
-    /// Deletes the volumes that end with an instance, and takes the others back. Returns those that take no room at its machine any more.
+    /// Deletes the volumes that end with the instance and unassigns the others. Returns those that no longer
+    /// need a reservation on its node.
     async fn release_disks(&mut self, id: Uuid, record: &InstanceRecord) -> Result<Vec<Uuid>, EditError> {
-        let (mut free, mut copies) = (Vec::new(), BTreeMap::<String, Vec<Uuid>>::new());
+        let mut released = Vec::new();
+        let mut released_elsewhere = BTreeMap::<String, Vec<Uuid>>::new();
         for disk in &record.disks {
             if disk.ends_with_instance {
-                let volume: (Version, VolumeRecord) = self.object(Kind::Volume, disk.volume).await?;
-                if let Some(twin) = &volume.1.twin {
-                    copies.entry(twin.clone()).or_default().push(disk.volume);
+                let (version, volume): (Version, VolumeRecord) =
+                    self.object(Kind::Volume, disk.volume).await?;
+                if let Some(replica_node) = &volume.twin {
+                    released_elsewhere.entry(replica_node.clone()).or_default().push(disk.volume);
                 }
-                self.remove_volume(disk.volume, (volume.0, &volume.1)).await?;
-                free.push(disk.volume);
-            } else if !self.take_back(disk.volume).await? {
-                free.push(disk.volume);
+                self.remove_volume(disk.volume, (version, &volume)).await?;
+                released.push(disk.volume);
+            } else if !self.unassign_volume(disk.volume).await? {
+                released.push(disk.volume);
             }
         }
         for volume in &record.detaching {
-            if !self.take_back(*volume).await? {
-                free.push(*volume);
+            if !self.unassign_volume(*volume).await? {
+                released.push(*volume);
             }
         }
         if let Some(destination) = &record.destination {
-            // All of them had room there.
-            copies.entry(destination.clone()).or_default().extend(&free);
+            // A pending move has also reserved these volumes at its destination.
+            released_elsewhere.entry(destination.clone()).or_default().extend(&released);
         }
-        self.free(copies, Some(id)).await?;
-        Ok(free)
+        self.release_reservations(released_elsewhere, Some(id)).await?;
+        Ok(released)
     }
 
     async fn leave_group(&mut self, id: Uuid, record: &InstanceRecord) -> Result<(), EditError> {

@@ -1,4 +1,4 @@
-//! Requests for instances that come again: a client that has got no answer sends the same once more, and says by a token that it is the same.
+//! Idempotent instance creation. A client marks a retry by sending the same client token.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -19,8 +19,8 @@ use crate::{
     spec,
 };
 
-/// What an earlier request with the same token has made, if it is still there.
-pub(super) async fn made_before(
+/// Returns the instance created by an earlier request with the same token, if it still exists.
+pub(super) async fn find_by_client_token(
     store: &ServiceStore,
     project: &str,
     request: &CreateInstanceRequest,
@@ -28,20 +28,21 @@ pub(super) async fn made_before(
     let Some(key) = token_key(project, request)? else { return Ok(None) };
     let Some((_, token)) = read::<TokenRecord>(store, &key).await? else { return Ok(None) };
     let instance = token.instance;
-    let found = read::<InstanceRecord>(store, &keys::object(Kind::Instance, project, instance)).await?;
-    // The token goes with its instance.
-    let Some((_, record)) = found else { return Ok(None) };
+    let entry = read::<InstanceRecord>(store, &keys::object(Kind::Instance, project, instance)).await?;
+    // The token is deleted with its instance.
+    let Some((_, record)) = entry else { return Ok(None) };
     if token.request != digest(request) {
-        return Err(EditError::OtherRequest { token: request.client_token.clone() });
+        return Err(EditError::ClientTokenReused { token: request.client_token.clone() });
     }
     Ok(Some(Created { instance, record, is_new: false }))
 }
 
 impl Editor {
-    /// Creates an instance, unless a request with the same token has. The version is that of a new instance.
+    /// Creates an instance, unless a request with the same token already has. The version is set only for a
+    /// new instance.
     ///
-    /// Another process may carry out the same request just after this one has looked for the token. Its instance then has the name, the volume or
-    /// the room for which this one is refused.
+    /// Another process may commit the same request just after the token lookup. This attempt then fails on a
+    /// name, volume or capacity conflict with that instance, so the token is checked again after an error.
     pub(crate) async fn launch(
         &self,
         project: &str,
@@ -49,10 +50,10 @@ impl Editor {
         change: &CreateInstance<'_>,
     ) -> Result<(Created, Version), EditError> {
         match self.edit(project, author, change).await {
-            // After a failure of the store, the token may be this request's own.
-            Err(refusal) if !matches!(refusal, EditError::Store(_)) => {
-                let made = made_before(self.store(), project, change.request).await?;
-                made.map(|made| (made, Version::ABSENT)).ok_or(refusal)
+            // After a store error, the token may have been written by this very attempt.
+            Err(error) if !matches!(error, EditError::Store(_)) => {
+                let existing = find_by_client_token(self.store(), project, change.request).await?;
+                existing.map(|existing| (existing, Version::ABSENT)).ok_or(error)
             }
             outcome => outcome,
         }
@@ -60,8 +61,9 @@ impl Editor {
 }
 
 impl Transaction<'_, '_> {
-    /// Notes which instance a request has made; returns under which key, which is empty without a token.
-    pub(super) fn note_request(
+    /// Records the instance under the request's client token. Returns the key, or an empty string if there is
+    /// no token.
+    pub(super) fn record_client_token(
         &mut self,
         instance: Uuid,
         request: &CreateInstanceRequest,
@@ -73,23 +75,23 @@ impl Transaction<'_, '_> {
 }
 
 fn token_key(project: &str, request: &CreateInstanceRequest) -> Result<Option<String>, EditError> {
-    let token = spec::client_token(&request.client_token)?;
+    let token = spec::validate_client_token(&request.client_token)?;
     Ok(token.map(|token| keys::token(project, &format!("{:x}", Sha256::digest(token)))))
 }
 
-/// By what a request is known again.
+/// Hashes a request, to check that a retry matches the original.
 fn digest(request: &CreateInstanceRequest) -> String {
-    // Tags come in any order, and a project has an id and a name.
-    let plain = CreateInstanceRequest {
+    // Tags are unordered, and a project may be given by ID or by name.
+    let normalized = CreateInstanceRequest {
         project: String::new(),
         client_token: String::new(),
         tags: HashMap::new(),
         ..request.clone()
     };
-    let mut hash = Sha256::new_with_prefix(plain.encode_to_vec());
+    let mut hash = Sha256::new_with_prefix(normalized.encode_to_vec());
     for (name, value) in request.tags.iter().collect::<BTreeMap<_, _>>() {
         for text in [name, value] {
-            // No text of a tag has this byte.
+            // Tags cannot contain NUL, so it is a safe separator.
             hash.update([0_u8]);
             hash.update(text);
         }
@@ -102,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn request_is_known_by_what_it_asks_for() {
+    fn digest_ignores_project_and_tag_order() {
         let request = |project: &str, tags: &[(&str, &str)]| CreateInstanceRequest {
             project: project.to_owned(),
             name: "web".to_owned(),

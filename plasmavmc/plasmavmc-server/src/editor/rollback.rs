@@ -1,51 +1,53 @@
-//! Takes back an order that a node could not carry out, so that the records say what is so.
+//! Rolls back a change that a node failed to apply, so that the records match the actual state.
 
 use uuid::Uuid;
 
 use super::{Change, EditError, transaction::Transaction};
 use crate::metadata::{keys::Kind, records::InstanceRecord};
 
-/// What has failed.
+/// The change to roll back.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Failed {
+pub(crate) enum FailedChange {
     Move,
     Attach(Uuid),
 }
 
-/// Rolls an order back, unless a newer one has come. Returns whether the instance still is where it was.
+/// Rolls a change back, unless a newer one has superseded it. Returns whether the instance is still on the
+/// same node.
 ///
-/// The record is written in any case, so that no earlier commit of the node takes effect after this one.
+/// The record is rewritten even if unchanged, so that no earlier in-flight commit from the node can take
+/// effect afterwards.
 #[derive(Debug)]
 pub(crate) struct RollBack<'a> {
     pub(crate) id: Uuid,
     pub(crate) epoch: u64,
     pub(crate) generation: u64,
-    pub(crate) failed: Failed,
-    pub(crate) why: &'a str,
+    pub(crate) failed: FailedChange,
+    pub(crate) reason: &'a str,
 }
 
 impl Change for RollBack<'_> {
-    type Made = bool;
+    type Output = bool;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<bool, EditError> {
         let (version, mut record) = transaction.instance(self.id).await?;
         if record.epoch != self.epoch {
             return Ok(false);
         }
-        let rollback = Some((self.generation, self.why.to_owned()));
+        let rollback = Some((self.generation, self.reason.to_owned()));
         match self.failed {
             _ if record.generation != self.generation => {}
-            Failed::Move if record.destination.is_some() => {
+            FailedChange::Move if record.destination.is_some() => {
                 let volumes = transaction.volumes(&record).await?;
                 transaction.change_destination((self.id, &record), volumes, None).await?;
                 record = InstanceRecord { destination: None, live_move: None, rollback, ..record };
             }
-            Failed::Attach(volume) if record.disks.iter().any(|disk| disk.volume == volume) => {
+            FailedChange::Attach(volume) if record.disks.iter().any(|disk| disk.volume == volume) => {
                 record.disks.retain(|disk| disk.volume != volume);
                 transaction.free_volume(volume, &mut record).await?;
                 record.rollback = rollback;
             }
-            Failed::Move | Failed::Attach(_) => {}
+            FailedChange::Move | FailedChange::Attach(_) => {}
         }
         transaction.replace((Kind::Instance, self.id), version, &record)?;
         Ok(true)

@@ -13,19 +13,19 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct ScheduleBackups {
     pub(crate) id: Uuid,
-    pub(crate) wanted: Option<v1::BackupSchedule>,
+    pub(crate) schedule: Option<v1::BackupSchedule>,
 }
 
 impl Change for ScheduleBackups {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record) = transaction.instance(self.id).await?;
-        let backup_schedule = match &self.wanted {
-            Some(wanted) => Some(BackupSchedule {
-                target: wanted.target.clone(),
-                interval_s: in_range("interval_s", wanted.interval_s, 10..=u32::MAX)?,
-                keep: in_range("keep", wanted.keep, 1..=500)?,
+        let backup_schedule = match &self.schedule {
+            Some(requested) => Some(BackupSchedule {
+                target: requested.target.clone(),
+                interval_s: in_range("interval_s", requested.interval_s, 10..=u32::MAX)?,
+                keep: in_range("keep", requested.keep, 1..=500)?,
                 ..BackupSchedule::default()
             }),
             None => None,
@@ -39,21 +39,22 @@ impl Change for ScheduleBackups {
     }
 }
 
-/// Notes how a scheduled backup went.
+/// Records the outcome of a scheduled backup.
 #[derive(Debug)]
-pub(crate) struct NoteBackup {
+pub(crate) struct RecordBackupAttempt {
     pub(crate) id: Uuid,
-    pub(crate) began_unix_ms: u64,
+    pub(crate) started_unix_ms: u64,
     pub(crate) error: String,
 }
 
-impl Change for NoteBackup {
-    type Made = ();
+impl Change for RecordBackupAttempt {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, mut record) = transaction.instance(self.id).await?;
         if let Some(schedule) = &mut record.backup_schedule {
-            (schedule.last_attempt_unix_ms, schedule.error) = (self.began_unix_ms, self.error.clone());
+            schedule.last_attempt_unix_ms = self.started_unix_ms;
+            schedule.error.clone_from(&self.error);
         }
         transaction.replace((Kind::Instance, self.id), version, &record)
     }

@@ -1,4 +1,4 @@
-//! Snapshots: the machine of an instance takes them, and takes them out of its disks again.
+//! Snapshot records. The instance's node creates and deletes the actual snapshots in its disks.
 
 use metadata_store::Version;
 use plasmavmc_proto::v1::CreateSnapshotRequest;
@@ -6,9 +6,9 @@ use uuid::Uuid;
 
 use super::{
     Change, EditError, Stored,
-    attachments::ensure_stays,
-    read::all,
-    transaction::{Transaction, expect},
+    attachments::ensure_not_moving,
+    read::collection_prefix,
+    transaction::{Transaction, check_version},
 };
 use crate::{
     metadata::{
@@ -16,13 +16,13 @@ use crate::{
         records::{InstanceRecord, RestoreRecord, SnapshotRecord, SnapshotState, VolumeRecord},
     },
     quota::{Quota, gib},
-    spec::{self, Invalid},
+    spec::{self, InvalidField},
 };
 
-/// Most snapshots of an instance: with them, it is forgotten in one commit.
+/// The limit per instance, chosen so that an instance and its snapshots can be removed in one commit.
 const SNAPSHOTS_MAX: usize = 100;
 
-/// Wants a snapshot of all disks of an instance.
+/// Requests a snapshot of all disks of an instance.
 #[derive(Debug)]
 pub(crate) struct CreateSnapshot<'a> {
     pub(crate) instance: Uuid,
@@ -30,14 +30,14 @@ pub(crate) struct CreateSnapshot<'a> {
 }
 
 impl Change for CreateSnapshot<'_> {
-    type Made = (Uuid, SnapshotRecord);
+    type Output = (Uuid, SnapshotRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
-        transaction.add_snapshot(Uuid::now_v7(), self.instance, spec::snapshot(self.request)?).await
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
+        transaction.add_snapshot(Uuid::now_v7(), self.instance, spec::new_snapshot(self.request)?).await
     }
 }
 
-/// Wants one for a backup or an export. Its size does not count.
+/// Requests a snapshot for a backup or an export. Its size is not charged to the quota.
 #[derive(Debug)]
 pub(crate) struct CreateTemporarySnapshot {
     pub(crate) id: Uuid,
@@ -45,20 +45,15 @@ pub(crate) struct CreateTemporarySnapshot {
 }
 
 impl Change for CreateTemporarySnapshot {
-    type Made = (Uuid, SnapshotRecord);
+    type Output = (Uuid, SnapshotRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let request = CreateSnapshotRequest {
             description: "for a backup or an export".to_owned(),
             ..Default::default()
         };
-        transaction
-            .add_snapshot(
-                self.id,
-                self.instance,
-                SnapshotRecord { is_temporary: true, ..spec::snapshot(&request)? },
-            )
-            .await
+        let record = SnapshotRecord { is_temporary: true, ..spec::new_snapshot(&request)? };
+        transaction.add_snapshot(self.id, self.instance, record).await
     }
 }
 
@@ -74,43 +69,49 @@ impl Transaction<'_, '_> {
             return Err(EditError::Moving);
         }
         if disks.is_empty() {
-            return Err(
-                Invalid::new("instance", "one without a disk", "one that has something to keep").into()
-            );
+            return Err(InvalidField::new(
+                "instance",
+                "one without a disk",
+                "one that has something to keep",
+            )
+            .into());
         }
         if self.snapshots_of(instance).await?.len() >= SNAPSHOTS_MAX {
             let found = format!("one with {SNAPSHOTS_MAX} snapshots");
-            return Err(Invalid::new("instance", found, "one with fewer; delete some").into());
+            return Err(InvalidField::new("instance", found, "one with fewer; delete some").into());
         }
-        (record.instance, record.stamp) = (instance, self.stamp());
+        record.instance = instance;
+        record.stamp = self.stamp();
         record.volumes = disks.iter().map(|disk| disk.volume).collect();
-        self.held.gain(Quota::Snapshots, 1)?;
+        self.usage.allocate(Quota::Snapshots, 1)?;
         if !record.is_temporary {
-            // Each can come to hold as much as the disks themselves.
+            // A snapshot can grow to the full size of the disks.
             let mut size_gib = 0;
             for volume in &record.volumes {
-                size_gib += gib(self.object::<VolumeRecord>(Kind::Volume, *volume).await?.1.size_bytes);
+                let (_, volume) = self.object::<VolumeRecord>(Kind::Volume, *volume).await?;
+                size_gib += gib(volume.size_bytes);
             }
-            self.held.gain(Quota::VolumeGib, *record.quota_gib.insert(size_gib))?;
+            record.quota_gib = Some(size_gib);
+            self.usage.allocate(Quota::VolumeGib, size_gib)?;
         }
         self.rename(Kind::Snapshot, id, "", &record.name).await?;
         self.add(Kind::Snapshot, id, &record)?;
-        // If the instance begins to go, or has other disks, this is decided again.
-        self.records.keep(keys::object(Kind::Instance, self.project, instance), version);
+        // Retry if the instance is deleted or its disks change before the commit.
+        self.records.require_unchanged(keys::object(Kind::Instance, self.project, instance), version);
         Ok((id, record))
     }
 }
 
-/// Notes what has become of a snapshot that was wanted. It may be one that nobody wants any more.
+/// Records the outcome of a requested snapshot. Does nothing if the snapshot is no longer pending.
 #[derive(Debug)]
-pub(crate) struct EndSnapshot {
+pub(crate) struct FinishSnapshot {
     pub(crate) id: Uuid,
-    /// Or why it has failed.
+    /// Success, or the error message.
     pub(crate) outcome: Result<(), String>,
 }
 
-impl Change for EndSnapshot {
-    type Made = ();
+impl Change for FinishSnapshot {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let Some((version, record)) = transaction.snapshot(self.id).await? else { return Ok(()) };
@@ -125,7 +126,7 @@ impl Change for EndSnapshot {
     }
 }
 
-/// Has the machine take a snapshot out of the disks. Again, it changes nothing.
+/// Marks a snapshot for deletion by its node. Idempotent.
 #[derive(Debug)]
 pub(crate) struct DeleteSnapshot {
     pub(crate) id: Uuid,
@@ -133,34 +134,34 @@ pub(crate) struct DeleteSnapshot {
 }
 
 impl Change for DeleteSnapshot {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let (version, record): (_, SnapshotRecord) = transaction.object(Kind::Snapshot, self.id).await?;
         if record.state == SnapshotState::Going {
             return Ok(());
         }
-        expect(self.expected, version)?;
-        // It may have been copied to the destination already.
+        check_version(self.expected, version)?;
+        // Not allowed during a move, which may already have copied the snapshot.
         let owner = transaction
             .records
             .read(&keys::object(Kind::Instance, transaction.project, record.instance))
             .await?;
-        owner.map_or(Ok(()), |(_, instance)| ensure_stays(&instance))?;
+        owner.map_or(Ok(()), |(_, instance)| ensure_not_moving(&instance))?;
         let stamp = transaction.restamp(&record.stamp);
         let record = SnapshotRecord { state: SnapshotState::Going, stamp, ..record };
         transaction.replace((Kind::Snapshot, self.id), version, &record)
     }
 }
 
-/// Takes away the record of a snapshot that is in no disk any more. Again, it changes nothing.
+/// Removes a snapshot's record after its node has deleted it from all disks. Idempotent.
 #[derive(Debug)]
-pub(crate) struct ForgetSnapshot {
+pub(crate) struct PurgeSnapshot {
     pub(crate) id: Uuid,
 }
 
-impl Change for ForgetSnapshot {
-    type Made = ();
+impl Change for PurgeSnapshot {
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         match transaction.snapshot(self.id).await? {
@@ -170,7 +171,7 @@ impl Change for ForgetSnapshot {
     }
 }
 
-/// Takes all disks of an instance back to how they were.
+/// Reverts all disks of an instance to a snapshot.
 #[derive(Debug)]
 pub(crate) struct RestoreSnapshot {
     pub(crate) id: Uuid,
@@ -178,48 +179,51 @@ pub(crate) struct RestoreSnapshot {
 }
 
 impl Change for RestoreSnapshot {
-    type Made = InstanceRecord;
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
         let Self { id, snapshot } = *self;
         let (version, record) = transaction.instance(id).await?;
-        ensure_stays(&record)?;
-        let (found, known): (_, SnapshotRecord) = transaction.object(Kind::Snapshot, snapshot).await?;
-        if known.instance != id {
+        ensure_not_moving(&record)?;
+        let (snapshot_version, snapshot_record): (_, SnapshotRecord) =
+            transaction.object(Kind::Snapshot, snapshot).await?;
+        if snapshot_record.instance != id {
             return Err(EditError::Missing { kind: Kind::Snapshot, named: snapshot.to_string() });
         }
-        if known.state != SnapshotState::Ready {
-            return Err(EditError::NotReady { snapshot, error: known.error });
+        if snapshot_record.state != SnapshotState::Ready {
+            return Err(EditError::NotReady { snapshot, error: snapshot_record.error });
         }
-        // A disk that stayed as it is would not fit the others. One that is gone is missed by nobody.
-        if let Some(disk) = record.disks.iter().find(|disk| !known.volumes.contains(&disk.volume)) {
+        // A disk that is not reverted would be inconsistent with the others. Disks detached since the
+        // snapshot do not matter.
+        if let Some(disk) = record.disks.iter().find(|disk| !snapshot_record.volumes.contains(&disk.volume)) {
             return Err(EditError::NotInSnapshot { volume: disk.volume });
         }
-        transaction.records.keep(keys::object(Kind::Snapshot, transaction.project, snapshot), found);
+        transaction
+            .records
+            .require_unchanged(keys::object(Kind::Snapshot, transaction.project, snapshot), snapshot_version);
         let count = record.restore.map_or(0, |restore| restore.count) + 1;
         let restore = Some(RestoreRecord { count, snapshot });
-        transaction.order(id, version, InstanceRecord { restore, ..record }, "restore")
+        transaction.bump_generation(id, version, InstanceRecord { restore, ..record }, "restore")
     }
 }
 
 impl Transaction<'_, '_> {
-    /// A snapshot, if it is there.
     async fn snapshot(&mut self, id: Uuid) -> Result<Option<(Version, SnapshotRecord)>, EditError> {
         Ok(self.records.read(&keys::object(Kind::Snapshot, self.project, id)).await?)
     }
 
-    /// All snapshots of an instance. They come and go with the project's record.
+    /// Lists an instance's snapshots. Creating or removing one also changes the project's record.
     pub(super) async fn snapshots_of(
         &self,
         instance: Uuid,
     ) -> Result<Vec<Stored<SnapshotRecord>>, EditError> {
-        let prefix = keys::all(Kind::Snapshot, Some(self.project));
-        let mut snapshots = all::<SnapshotRecord>(self.records.store(), &prefix).await?;
+        let prefix = keys::collection_prefix(Kind::Snapshot, Some(self.project));
+        let mut snapshots = collection_prefix::<SnapshotRecord>(self.records.store(), &prefix).await?;
         snapshots.retain(|snapshot| snapshot.record.instance == instance);
         Ok(snapshots)
     }
 
-    /// Takes away all snapshots of an instance that goes with its disks.
+    /// Removes the snapshot records of an instance that is being purged.
     pub(super) async fn remove_snapshots(&mut self, instance: Uuid) -> Result<(), EditError> {
         for Stored { id, version, record, .. } in self.snapshots_of(instance).await? {
             self.remove_snapshot(id, (version, &record)).await?;
@@ -232,8 +236,8 @@ impl Transaction<'_, '_> {
         id: Uuid,
         (version, record): (Version, &SnapshotRecord),
     ) -> Result<(), EditError> {
-        self.held.lose(Quota::Snapshots, 1);
-        self.held.lose(Quota::VolumeGib, record.quota_gib.unwrap_or_default());
+        self.usage.release(Quota::Snapshots, 1);
+        self.usage.release(Quota::VolumeGib, record.quota_gib.unwrap_or_default());
         self.rename(Kind::Snapshot, id, &record.name, "").await?;
         self.remove(Kind::Snapshot, id, version);
         Ok(())

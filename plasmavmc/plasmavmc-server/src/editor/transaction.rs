@@ -19,86 +19,89 @@ use crate::{
     quota::{Quota, QuotaUsage},
 };
 
-/// A commit that changes what a project has.
+/// A transaction on one project's resources.
 #[derive(Debug)]
 pub(crate) struct Transaction<'a, 's> {
-    /// The commit itself.
+    /// The underlying store transaction.
     pub(super) records: &'a mut photon_records::Transaction<'s>,
     pub(super) project: &'a str,
     pub(super) hosts: &'a Hosts,
     author: &'a Author,
-    /// What the project has after the change.
-    pub(super) held: QuotaUsage,
-    /// What it has before, and the version of that.
+    /// The project's usage and quotas, including this change.
+    pub(super) usage: QuotaUsage,
+    /// The project's record as it was read, with its version.
     before: (Version, QuotaUsage),
-    /// What was made of images, by these, and goes.
-    pub(super) released: BTreeMap<Uuid, BTreeSet<Uuid>>,
+    /// The image references to drop: the IDs of the referring resources, by image.
+    pub(super) released_images: BTreeMap<Uuid, BTreeSet<Uuid>>,
 }
 
 impl<'a, 's> Transaction<'a, 's> {
-    /// The project's record is read before everything else: while it stays as it is, so does what there is in the project.
+    /// Reads the project's record first: while that is unchanged, no resource has been added or removed.
     pub(super) async fn new(
         editor: &'a Editor,
         (project, author): (&'a str, &'a Author),
         records: &'a mut photon_records::Transaction<'s>,
     ) -> Result<Self, EditError> {
         let before: (Version, QuotaUsage) = records.read(&keys::project(project)).await?.unwrap_or_default();
-        let (hosts, held) = (&editor.hosts, before.1.clone());
-        Ok(Self { records, project, hosts, author, held, before, released: BTreeMap::new() })
+        let hosts = &editor.hosts;
+        let usage = before.1.clone();
+        Ok(Self { records, project, hosts, author, usage, before, released_images: BTreeMap::new() })
     }
 
-    /// Puts into the commit what follows from the change: the project's record, and images that nothing is made of any more.
+    /// Stages the implied writes: the project's usage, and the removal of deleted images that are no longer
+    /// referenced.
     pub(super) async fn finish(mut self) -> Result<(), EditError> {
-        for (image, users) in mem::take(&mut self.released) {
-            self.settle_image(image, &users).await?;
+        for (image, users) in mem::take(&mut self.released_images) {
+            self.drop_image_references(image, &users).await?;
         }
-        if self.held == self.before.1 {
+        if self.usage == self.before.1 {
             return Ok(());
         }
-        Ok(self.records.replace(keys::project(self.project), self.before.0, &self.held)?)
+        Ok(self.records.replace(keys::project(self.project), self.before.0, &self.usage)?)
     }
 
-    /// Makes sure that nothing of what counts has come to the project since, or has gone. For who decides by that, and changes no number of it.
-    pub(super) fn keep_project(&mut self) {
-        self.records.keep(keys::project(self.project), self.before.0);
+    /// Makes the commit fail if the project's usage has changed. For changes that depend on the set of
+    /// resources without altering it.
+    pub(super) fn require_project_unchanged(&mut self) {
+        self.records.require_unchanged(keys::project(self.project), self.before.0);
     }
 
-    /// Something of the project.
+    /// Reads a resource of the project.
     pub(super) async fn object<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
     ) -> Result<(Version, E), EditError> {
-        let found = self.records.read(&keys::object(kind, self.project, id)).await?;
-        found.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
+        let entry = self.records.read(&keys::object(kind, self.project, id)).await?;
+        entry.ok_or_else(|| EditError::Missing { kind, named: id.to_string() })
     }
 
-    /// The same, at the version that is expected; 0: whichever it has.
-    pub(super) async fn expected<E: Entity>(
+    /// Reads a resource and checks its version. An expected version of 0 matches any.
+    pub(super) async fn object_at_version<E: Entity>(
         &mut self,
         kind: Kind,
         id: Uuid,
         expected: Version,
     ) -> Result<(Version, E), EditError> {
-        let (found, record) = self.object(kind, id).await?;
-        expect(expected, found)?;
-        Ok((found, record))
+        let (version, record) = self.object(kind, id).await?;
+        check_version(expected, version)?;
+        Ok((version, record))
     }
 
-    /// An instance of the project that nobody deletes.
+    /// Reads an instance, and fails if it is being deleted.
     pub(super) async fn instance(&mut self, id: Uuid) -> Result<(Version, InstanceRecord), EditError> {
         let (version, record): (_, InstanceRecord) = self.object(Kind::Instance, id).await?;
-        if record.is_going { Err(EditError::Going(Kind::Instance)) } else { Ok((version, record)) }
+        if record.is_going { Err(EditError::Deleting(Kind::Instance)) } else { Ok((version, record)) }
     }
 
-    /// Adds something to the project. It is found by its id alone then.
+    /// Creates a resource and the index entry that maps its ID to the project.
     pub(super) fn add<E: Entity>(&mut self, kind: Kind, id: Uuid, record: &E) -> Result<(), EditError> {
         self.records.create(keys::object(kind, self.project, id), record)?;
         let owner = OwnerRecord { project: self.project.to_owned(), id };
-        Ok(self.records.put_along(keys::home(id), &owner)?)
+        Ok(self.records.put_unchecked(keys::project_index(id), &owner)?)
     }
 
-    /// Makes another record of the one that was read.
+    /// Replaces a record that was read at `version`.
     pub(super) fn replace<E: Entity>(
         &mut self,
         (kind, id): (Kind, Uuid),
@@ -108,8 +111,9 @@ impl<'a, 's> Transaction<'a, 's> {
         Ok(self.records.replace(keys::object(kind, self.project, id), version, record)?)
     }
 
-    /// The same for an instance whose machine has something to do then. `change` says what, in a word or two.
-    pub(super) fn order(
+    /// Replaces an instance's record and increments its generation, so that its node acts on it. `change` is
+    /// a short label for the operation.
+    pub(super) fn bump_generation(
         &mut self,
         id: Uuid,
         version: Version,
@@ -127,33 +131,33 @@ impl<'a, 's> Transaction<'a, 's> {
         Ok(record)
     }
 
-    /// Takes something away from the project, as it was read.
+    /// Deletes a resource that was read at `version`.
     pub(super) fn remove(&mut self, kind: Kind, id: Uuid, version: Version) {
         self.records.delete(keys::object(kind, self.project, id), version);
-        self.records.delete_along(keys::home(id));
+        self.records.delete_unchecked(keys::project_index(id));
     }
 
-    /// The project has so much of something in place of what it had.
-    pub(super) fn exchange(&mut self, quota: Quota, before: u64, after: u64) -> Result<(), EditError> {
+    /// Adjusts the project's usage by the difference between `before` and `after`.
+    pub(super) fn adjust_usage(&mut self, quota: Quota, before: u64, after: u64) -> Result<(), EditError> {
         match after.checked_sub(before) {
             Some(0) => {}
-            Some(more) => self.held.gain(quota, more)?,
-            None => self.held.lose(quota, before - after),
+            Some(increase) => self.usage.allocate(quota, increase)?,
+            None => self.usage.release(quota, before - after),
         }
         Ok(())
     }
 
-    /// For a record that is new.
+    /// Returns the timestamps and author for a new record.
     pub(super) fn stamp(&self) -> Stamp {
         Stamp::now(&self.author.name)
     }
 
-    /// For a record that is changed.
+    /// Returns the timestamps and author for an updated record.
     pub(super) fn restamp(&self, before: &Stamp) -> Stamp {
         Stamp { created_unix_ms: before.created_unix_ms, ..self.stamp() }
     }
 
-    /// Gives something another name; it had none before it was there, and has none when it is gone.
+    /// Updates the name index. `from` is empty on creation, and `to` is empty on deletion.
     pub(super) async fn rename(
         &mut self,
         kind: Kind,
@@ -170,10 +174,10 @@ impl<'a, 's> Transaction<'a, 's> {
     }
 }
 
-/// Refuses to change what somebody else has changed since it was looked at.
-pub(super) fn expect(expected: Version, found: Version) -> Result<(), EditError> {
-    match expected == Version::ABSENT || expected == found {
+/// Checks a request's expected version. `Version::ABSENT` matches any.
+pub(super) fn check_version(expected: Version, actual: Version) -> Result<(), EditError> {
+    match expected == Version::ABSENT || expected == actual {
         true => Ok(()),
-        false => Err(EditError::Changed { expected, found }),
+        false => Err(EditError::VersionMismatch { expected, found: actual }),
     }
 }

@@ -1,11 +1,12 @@
-//! Detached volumes that go to another node. The destination is the volume's twin until it has all data.
+//! Moving detached volumes between nodes. The destination is recorded as the volume's replica node (`twin`)
+//! until the copy completes.
 
 use std::collections::BTreeSet;
 
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Change, EditError, copies::ensure_is_at, transaction::Transaction};
+use super::{Change, EditError, copies::ensure_on_node, transaction::Transaction};
 use crate::{
     metadata::{
         keys::Kind,
@@ -14,7 +15,7 @@ use crate::{
     quota::gib,
 };
 
-/// Reserves capacity at a destination, and returns which one that is.
+/// Reserves capacity at a destination and returns its name.
 #[derive(Debug)]
 pub(crate) struct BeginVolumeMove<'a> {
     pub(crate) id: Uuid,
@@ -24,7 +25,7 @@ pub(crate) struct BeginVolumeMove<'a> {
 }
 
 impl Change for BeginVolumeMove<'_> {
-    type Made = String;
+    type Output = String;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<String, EditError> {
         let Self { id, from, to } = *self;
@@ -32,53 +33,46 @@ impl Change for BeginVolumeMove<'_> {
         if let Some(instance) = record.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", instance));
         }
-        ensure_is_at(id, &record, from)?;
+        ensure_on_node(id, &record, from)?;
         let hosts = transaction.hosts.all().await?;
         if !to.is_empty() && !hosts.contains_key(to) {
-            return Err(EditError::NoMachine { machine: to.to_owned() });
+            return Err(EditError::NodeNotFound { machine: to.to_owned() });
         }
-        let among =
+        let candidates =
             hosts.keys().filter(|name| *name != from && (to.is_empty() || *name == to)).cloned().collect();
-        let twin = transaction.room_for_copy(id, gib(record.size_bytes), &[among]).await?;
-        if let Some(before) = record.twin.as_ref().filter(|before| **before != twin) {
-            transaction.free([(before.clone(), vec![id])].into(), None).await?;
-            transaction.order_deletion(id, before).await?;
+        let destination = transaction.schedule_replica(id, gib(record.size_bytes), &[candidates]).await?;
+        if let Some(previous) = record.twin.as_ref().filter(|previous| **previous != destination) {
+            transaction.release_reservations([(previous.clone(), vec![id])].into(), None).await?;
+            transaction.request_file_deletion(id, previous).await?;
         }
-        transaction.replace(
-            (Kind::Volume, id),
-            version,
-            &VolumeRecord { twin: Some(twin.clone()), copies: BTreeSet::new(), ..record },
-        )?;
-        Ok(twin)
+        let record = VolumeRecord { twin: Some(destination.clone()), copies: BTreeSet::new(), ..record };
+        transaction.replace((Kind::Volume, id), version, &record)?;
+        Ok(destination)
     }
 }
 
-/// Has the volume be at its destination, or gives that up. Fails if anything has happened to the volume since the move began.
+/// Completes or aborts a volume move. Fails if the volume has changed since the move began.
 #[derive(Debug)]
 pub(crate) struct EndVolumeMove {
     pub(crate) id: Uuid,
-    pub(crate) begun: Version,
-    pub(crate) has_arrived: bool,
+    pub(crate) start_version: Version,
+    pub(crate) is_complete: bool,
 }
 
 impl Change for EndVolumeMove {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
-        let Self { id, begun, has_arrived } = *self;
+        let Self { id, start_version, is_complete } = *self;
         let (version, record): (_, VolumeRecord) = transaction.object(Kind::Volume, id).await?;
-        let ends = record.machine.clone().zip(record.twin.clone()).filter(|_| version == begun);
-        let (from, to) =
-            ends.ok_or(EditError::Precondition("the volume was changed while it was copied; move it again"))?;
-        let (stays, goes) = if has_arrived { (to, from) } else { (from, to) };
-        transaction
-            .put_deletion(id, &goes, &DeletionRecord { copied_since: (!has_arrived).then_some(begun.0) })
-            .await?;
-        transaction.free([(goes, vec![id])].into(), None).await?;
-        transaction.replace(
-            (Kind::Volume, id),
-            version,
-            &VolumeRecord { machine: Some(stays), twin: None, ..record },
-        )
+        let endpoints = record.machine.clone().zip(record.twin.clone()).filter(|_| version == start_version);
+        let (from, to) = endpoints
+            .ok_or(EditError::Precondition("the volume was changed while it was copied; move it again"))?;
+        let (final_node, vacated_node) = if is_complete { (to, from) } else { (from, to) };
+        let deletion = DeletionRecord { copied_since: (!is_complete).then_some(start_version.0) };
+        transaction.put_deletion(id, &vacated_node, &deletion).await?;
+        transaction.release_reservations([(vacated_node, vec![id])].into(), None).await?;
+        let record = VolumeRecord { machine: Some(final_node), twin: None, ..record };
+        transaction.replace((Kind::Volume, id), version, &record)
     }
 }

@@ -1,4 +1,4 @@
-//! Volumes by themselves.
+//! Creating, updating and deleting volumes.
 
 use std::collections::BTreeSet;
 
@@ -16,20 +16,20 @@ use crate::{
     spec,
 };
 
-/// Creates a volume that nobody has. It takes room at a machine when an instance gets it.
+/// Creates an unattached volume. Space on a node is reserved only when it is attached.
 #[derive(Debug)]
 pub(crate) struct CreateVolume<'a> {
     pub(crate) request: &'a CreateVolumeRequest,
 }
 
 impl Change for CreateVolume<'_> {
-    type Made = (Uuid, VolumeRecord);
+    type Output = (Uuid, VolumeRecord);
 
-    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Made, EditError> {
+    async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<Self::Output, EditError> {
         let image = match self.request.image.as_str() {
             "" => None,
-            named => {
-                let id = transaction.id(Kind::Image, named).await?;
+            id_or_name => {
+                let id = transaction.resolve_id(Kind::Image, id_or_name).await?;
                 Some((id, transaction.image(id).await?))
             }
         };
@@ -38,7 +38,7 @@ impl Change for CreateVolume<'_> {
     }
 }
 
-/// Gives a volume another name, other tags, or more room.
+/// Changes a volume's name or tags, or grows it.
 #[derive(Debug)]
 pub(crate) struct UpdateVolume<'a> {
     pub(crate) id: Uuid,
@@ -46,15 +46,16 @@ pub(crate) struct UpdateVolume<'a> {
 }
 
 impl Change for UpdateVolume<'_> {
-    type Made = VolumeRecord;
+    type Output = VolumeRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<VolumeRecord, EditError> {
         let Self { id, request } = *self;
         let expected = Version(request.expected_version);
-        let (version, before): (_, VolumeRecord) = transaction.expected(Kind::Volume, id, expected).await?;
-        let record = spec::volume(request, before.clone())?;
+        let (version, before): (_, VolumeRecord) =
+            transaction.object_at_version(Kind::Volume, id, expected).await?;
+        let record = spec::update_volume(request, before.clone())?;
         if record.size_bytes != before.size_bytes {
-            transaction.exchange(Quota::VolumeGib, gib(before.size_bytes), gib(record.size_bytes))?;
+            transaction.adjust_usage(Quota::VolumeGib, gib(before.size_bytes), gib(record.size_bytes))?;
             transaction.grow(id, &record).await?;
         }
         transaction.rename(Kind::Volume, id, &before.name, &record.name).await?;
@@ -64,7 +65,7 @@ impl Change for UpdateVolume<'_> {
     }
 }
 
-/// Deletes a volume that no instance has.
+/// Deletes an unattached volume.
 #[derive(Debug)]
 pub(crate) struct DeleteVolume {
     pub(crate) id: Uuid,
@@ -72,46 +73,47 @@ pub(crate) struct DeleteVolume {
 }
 
 impl Change for DeleteVolume {
-    type Made = ();
+    type Output = ();
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<(), EditError> {
         let id = self.id;
         let (version, record): (_, VolumeRecord) =
-            transaction.expected(Kind::Volume, id, self.expected).await?;
+            transaction.object_at_version(Kind::Volume, id, self.expected).await?;
         if let Some(instance) = record.instance {
             return Err(EditError::in_use(Kind::Volume, "instance", instance));
         }
-        if let Some(machine) = &record.machine {
-            let give_back = |reserved: &mut ReservedRecord| {
+        if let Some(node) = &record.machine {
+            let release = |reserved: &mut ReservedRecord| {
                 reserved.volumes.remove(&id);
             };
-            transaction.reserve(machine, give_back).await?;
+            transaction.reserve(node, release).await?;
         }
-        if let Some(twin) = &record.twin {
-            transaction.free([(twin.clone(), vec![id])].into(), None).await?;
+        if let Some(replica_node) = &record.twin {
+            transaction.release_reservations([(replica_node.clone(), vec![id])].into(), None).await?;
         }
         transaction.remove_volume(id, (version, &record)).await
     }
 }
 
 impl Transaction<'_, '_> {
-    /// Finds more room for a volume wherever it is and will be, and has the machine of its instance tell the guest.
+    /// Increases a volume's reservation on all of its current and future nodes, and triggers the resize in
+    /// its guest.
     async fn grow(&mut self, id: Uuid, record: &VolumeRecord) -> Result<(), EditError> {
-        let mut machines: BTreeSet<String> = record.machine.iter().chain(&record.twin).cloned().collect();
+        let mut nodes: BTreeSet<String> = record.machine.iter().chain(&record.twin).cloned().collect();
         if let Some(instance) = record.instance {
-            let (version, found) = self.instance(instance).await?;
-            if found.firmware_volume() == Some(id) {
+            let (version, owner) = self.instance(instance).await?;
+            if owner.firmware_volume() == Some(id) {
                 return Err(EditError::Precondition("the volume of UEFI variables has a fixed size"));
             }
-            machines.insert(found.machine.clone());
-            machines.extend(found.destination.clone());
-            self.order(instance, version, found, "grow")?;
+            nodes.insert(owner.machine.clone());
+            nodes.extend(owner.destination.clone());
+            self.bump_generation(instance, version, owner, "grow")?;
         }
-        for machine in machines {
-            let take = |reserved: &mut ReservedRecord| {
+        for node in nodes {
+            let add_reservation = |reserved: &mut ReservedRecord| {
                 reserved.volumes.insert(id, gib(record.size_bytes));
             };
-            self.reserve(&machine, take).await?;
+            self.reserve(&node, add_reservation).await?;
         }
         Ok(())
     }

@@ -1,46 +1,48 @@
-//! The protocol between PlasmaVMC and a guest's guard process. Both programs have this file.
+//! The protocol between PlasmaVMC and a guest's guard process, based on files in the guest's directory. This
+//! module is compiled into both programs.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-/// Files in the folder of a guest. The first two are locked, one by its guard and one by the guest's own process, and are empty.
+/// An empty file that the guard keeps locked.
 pub(crate) const GUARD: &str = "guard";
+/// An empty file that the guest process keeps locked.
 pub(crate) const GUEST: &str = "guest";
-/// How it has ended.
+/// The guest's serialized [`GuestExit`].
 pub(crate) const ENDED: &str = "ended.json";
-/// This is there from when its machine's lease does not matter for it any more.
+/// A marker that the guest no longer depends on the node's lease.
 pub(crate) const RELEASED: &str = "released";
-/// This is there while it waits to be activated after a migration. Its processors do not run, so it needs no lease.
+/// A marker that a migrated guest is awaiting activation. Its vCPUs are stopped, so it needs no lease.
 pub(crate) const INCOMING: &str = "incoming";
-/// What it has written to its serial console.
+/// The serial console's output.
 pub(crate) const LOG: &str = "console.log";
 
-/// What a guard is to run.
+/// The process that a guard runs.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct GuardConfig {
     pub(crate) program: PathBuf,
     pub(crate) arguments: Vec<String>,
-    /// The numbers of open files that the guard has for the guest, which knows them by the same ones.
+    /// File descriptors that the guard passes on to the guest under the same numbers.
     pub(crate) files: Vec<i32>,
-    /// As whom it runs.
+    /// The guest's UID.
     pub(crate) user: u32,
-    /// The group that may use the processor's virtualization.
+    /// The group that grants access to `/dev/kvm`.
     pub(crate) group: Option<u32>,
-    /// Where it is written until when it may run; `None`: until it ends.
+    /// The path of the lease file, or `None` if the guest is not leased.
     pub(crate) lease: Option<PathBuf>,
 }
 
-/// How a guest has ended.
+/// Why a guest exited.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum GuestExit {
-    /// By itself, or because it was asked to.
+    /// The guest powered off, by itself or on request.
     SwitchedOff,
-    /// By somebody who has ended its process, or because its machine was switched off.
+    /// The process was killed, or the node was shut down.
     Killed,
-    /// By its guard, as it may have been started elsewhere.
+    /// The guard killed the guest because the lease expired.
     Expired,
-    /// By an error, and what QEMU has said of that.
+    /// QEMU failed with this message.
     Failed(String),
 }

@@ -32,55 +32,55 @@ use super::{
     watchdog::Watchdog,
 };
 
-/// How much of the console's log stays, and how much more there is before it is shortened.
+/// The console log's retained size, and the excess that triggers trimming.
 const LOG_BYTES: (u64, u64) = (16 << 20, 1 << 20);
-/// Between two looks at it.
-const LOOK_EVERY_MS: u16 = 5_000;
-/// What the thread takes that does this.
+/// How often the console log's size is checked.
+const LOG_CHECK_INTERVAL_MS: u16 = 5_000;
+/// The stack size of the log-trimming thread.
 const STACK_BYTES: usize = 256 << 10;
-/// Between two looks at whether a guest may still run. Others wait for so long and more until they start it elsewhere.
+/// How often the lease is checked. Other nodes wait longer than this before they restart the guest.
 const WATCHDOG_INTERVAL_MS: u16 = 200;
-/// Only the end of what QEMU complains about says why it has ended.
-const WORDS_BYTES: usize = 4 << 10;
-/// QEMU says this when it ends well because somebody has ended it.
-const BY_SIGNAL: &str = "terminating on signal";
+/// Only the end of QEMU's stderr is needed to explain its exit.
+const STDERR_TAIL_BYTES: usize = 4 << 10;
+/// QEMU prints this when a signal makes it exit with status 0.
+const SIGNAL_EXIT_MESSAGE: &str = "terminating on signal";
 
-/// Runs what is asked for on stdin, until that ends.
-pub(crate) fn stand() -> ExitCode {
-    match tend() {
+/// Runs the guest configured on stdin until it exits.
+pub(crate) fn guard_main() -> ExitCode {
+    match supervise_guest() {
         Ok(()) => ExitCode::SUCCESS,
-        // Nobody would hear more.
+        // There is nowhere to report the error.
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-fn tend() -> io::Result<()> {
+fn supervise_guest() -> io::Result<()> {
     let config: GuardConfig = serde_json::from_reader(io::stdin().lock())?;
-    be_left_alone()?;
-    // Whoever is second runs nothing.
-    let _alone = claim(GUARD)?;
+    detach_and_ignore_signals()?;
+    // The lock prevents a second guard from starting the same guest.
+    let _lock = lock_exclusive(GUARD)?;
     let failed =
         |error: io::Error| GuestExit::Failed(format!("{} cannot be run: {error}", config.program.display()));
-    let ending = run(&config).unwrap_or_else(failed);
-    let unfinished = format!("{ENDED}.new");
-    fs::write(&unfinished, serde_json::to_vec(&ending)?)?;
-    fs::rename(unfinished, ENDED)
+    let exit = run(&config).unwrap_or_else(failed);
+    let temp_name = format!("{ENDED}.new");
+    fs::write(&temp_name, serde_json::to_vec(&exit)?)?;
+    fs::rename(temp_name, ENDED)
 }
 
-/// Nothing ends this process that is meant for PlasmaVMC, or for all processes of a machine that is being switched off: the guest hears the latter
-/// itself, and ends in good order.
-fn be_left_alone() -> io::Result<()> {
+/// Shields the guard from signals sent to PlasmaVMC's process group or at node shutdown. The guest receives
+/// the latter itself and exits cleanly.
+fn detach_and_ignore_signals() -> io::Result<()> {
     setsid()?;
-    for ending in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM] {
-        // SAFETY: no code runs when a signal comes that is ignored.
-        unsafe { signal(ending, SigHandler::SigIgn) }?;
+    for ignored in [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM] {
+        // SAFETY: ignoring a signal installs no handler.
+        unsafe { signal(ignored, SigHandler::SigIgn) }?;
     }
     Ok(())
 }
 
-/// Locks a file for as long as this process lives, so that others can ask the kernel who it is. No other file may be opened under this name: its end
-/// would be that of the lock.
-fn claim(name: &str) -> io::Result<File> {
+/// Takes a POSIX lock, through which other processes can query this one's PID. This process must not open the
+/// file again, because closing any descriptor of it releases the lock.
+fn lock_exclusive(name: &str) -> io::Result<File> {
     let file = open(name)?;
     fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)?;
     Ok(file)
@@ -92,50 +92,60 @@ fn open(name: &str) -> io::Result<File> {
 
 fn run(config: &GuardConfig) -> io::Result<GuestExit> {
     let mut watchdog = config.lease.as_deref().map(Watchdog::new).transpose()?;
-    let mut is_over = || watchdog.as_mut().is_some_and(Watchdog::is_over);
-    // The machine may have slept since somebody has wanted this.
-    if is_over() {
+    let mut is_expired = || watchdog.as_mut().is_some_and(Watchdog::is_expired);
+    // The node may have been suspended since the start was requested.
+    if is_expired() {
         return Ok(GuestExit::Expired);
     }
     let mut child = command(config)?.spawn()?;
     for file in &config.files {
-        // The guest has it now. Here it would keep locks and room on the disk when nobody needs it any more.
+        // The guest has inherited the descriptor. Keeping it open here would pin locks and disk space.
         let _closed = close(*file);
     }
-    // The disk may take its time for that, and a guest that may not run any more has none. Without the thread, the log stays whole.
-    let _shortening = thread::Builder::new().stack_size(STACK_BYTES).spawn(keep_short);
-    let (mut has_expired, stderr) = (false, child.stderr.take());
-    let mut look = |child: &mut Child| {
-        if !has_expired && is_over() {
+    // Trim on a separate thread, so that slow disk I/O cannot delay fencing. If the spawn fails, the log is
+    // not trimmed.
+    let _log_trimmer = thread::Builder::new().stack_size(STACK_BYTES).spawn(trim_log_forever);
+    let mut has_expired = false;
+    let stderr = child.stderr.take();
+    let mut check_lease = |child: &mut Child| {
+        if !has_expired && is_expired() {
             has_expired = true;
-            // It may have ended by itself just now.
-            let _ended = child.kill();
+            // The guest may have just exited.
+            let _killed = child.kill();
         }
     };
-    let pause_ms = if config.lease.is_some() { WATCHDOG_INTERVAL_MS } else { LOOK_EVERY_MS };
-    let words = stderr.map(|stderr| listen(stderr, pause_ms, || look(&mut child))).unwrap_or_default();
-    let status = wait(&mut child, look)?;
-    Ok(if has_expired { GuestExit::Expired } else { ending(status, &String::from_utf8_lossy(&words)) })
+    let interval_ms = if config.lease.is_some() { WATCHDOG_INTERVAL_MS } else { LOG_CHECK_INTERVAL_MS };
+    let stderr_tail = stderr
+        .map(|stderr| read_stderr_tail(stderr, interval_ms, || check_lease(&mut child)))
+        .unwrap_or_default();
+    let status = wait(&mut child, check_lease)?;
+    Ok(if has_expired {
+        GuestExit::Expired
+    } else {
+        classify_exit(status, &String::from_utf8_lossy(&stderr_tail))
+    })
 }
 
 fn command(config: &GuardConfig) -> io::Result<Command> {
     let mut command = Command::new(&config.program);
     command.args(&config.arguments).current_dir("/");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
-    let (guard, life) = (getpid(), open(GUEST)?);
-    let (user, group) = (Uid::from_raw(config.user), Gid::from_raw(config.user));
+    let guard = getpid();
+    let lock_file = open(GUEST)?;
+    let user = Uid::from_raw(config.user);
+    let group = Gid::from_raw(config.user);
     let groups: Vec<Gid> = config.group.into_iter().map(Gid::from_raw).collect();
     let become_guest = move || -> io::Result<()> {
-        // The lock is the process's own, and stays when the program is another one.
-        fcntl_lock(&life, FlockOperation::NonBlockingLockExclusive)?;
-        fcntl_setfd(&life, FdFlags::empty())?;
+        // A POSIX lock belongs to the process and survives exec.
+        fcntl_lock(&lock_file, FlockOperation::NonBlockingLockExclusive)?;
+        fcntl_setfd(&lock_file, FdFlags::empty())?;
         setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
         setgroups(&groups)?;
         setresgid(group, group, group)?;
         setresuid(user, user, user)?;
-        // The kernel forgets this when the user changes.
+        // Set this last, because changing the UID clears it.
         prctl::set_pdeathsig(Signal::SIGKILL)?;
-        // The guard may have ended before that.
+        // The guard may have died before the parent-death signal was set.
         if getppid() == guard { Ok(()) } else { Err(io::ErrorKind::BrokenPipe.into()) }
     };
     // SAFETY: between fork and exec only system calls are made, which neither allocate nor take a lock.
@@ -143,67 +153,73 @@ fn command(config: &GuardConfig) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Hears what QEMU complains about until it ends, and returns the end of that. `look` is called again and again.
-fn listen(mut stderr: ChildStderr, pause_ms: u16, mut look: impl FnMut()) -> Vec<u8> {
-    let (mut words, mut piece) = (Vec::new(), [0; 1024]);
+/// Reads QEMU's stderr until EOF and returns its tail. Calls `check_lease` at least every `interval_ms`.
+fn read_stderr_tail(mut stderr: ChildStderr, interval_ms: u16, mut check_lease: impl FnMut()) -> Vec<u8> {
+    let mut stderr_tail = Vec::new();
+    let mut buffer = [0; 1024];
     loop {
-        look();
-        let is_quiet = poll(&mut [PollFd::new(stderr.as_fd(), PollFlags::POLLIN)], pause_ms) == Ok(0);
-        if is_quiet {
+        check_lease();
+        let timed_out = poll(&mut [PollFd::new(stderr.as_fd(), PollFlags::POLLIN)], interval_ms) == Ok(0);
+        if timed_out {
             continue;
         }
-        match stderr.read(&mut piece) {
-            Ok(0) | Err(_) => return words,
-            Ok(bytes) => words.extend(piece.iter().take(bytes)),
+        match stderr.read(&mut buffer) {
+            Ok(0) | Err(_) => return stderr_tail,
+            Ok(bytes) => stderr_tail.extend(buffer.iter().take(bytes)),
         }
-        words.drain(..words.len().saturating_sub(WORDS_BYTES));
+        stderr_tail.drain(..stderr_tail.len().saturating_sub(STDERR_TAIL_BYTES));
     }
 }
 
-/// Waits until the guest's process has ended. One that has only closed its stderr is looked at as before.
-fn wait(child: &mut Child, mut look: impl FnMut(&mut Child)) -> io::Result<ExitStatus> {
-    let mut pause_ms = 1;
+/// Waits for the guest to exit. Keeps checking the lease, because the guest may only have closed its stderr.
+fn wait(child: &mut Child, mut check_lease: impl FnMut(&mut Child)) -> io::Result<ExitStatus> {
+    let mut interval_ms = 1;
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(status);
         }
-        look(child);
-        thread::sleep(Duration::from_millis(pause_ms));
-        pause_ms = (pause_ms * 2).min(WATCHDOG_INTERVAL_MS.into());
+        check_lease(child);
+        thread::sleep(Duration::from_millis(interval_ms));
+        interval_ms = (interval_ms * 2).min(WATCHDOG_INTERVAL_MS.into());
     }
 }
 
-/// Sees to it that the console's log does not fill the disk, as long as this process lives.
-fn keep_short() {
+/// Trims the console log periodically, so that it cannot fill the disk.
+fn trim_log_forever() {
     let Ok(log) = File::options().write(true).open(LOG) else { return };
-    let mut cut_bytes = 0;
+    let mut trimmed_bytes = 0;
     loop {
-        // Where the file system cannot do that, the log stays whole.
-        let _shortened = shorten(&log, &mut cut_bytes);
-        thread::sleep(Duration::from_millis(LOOK_EVERY_MS.into()));
+        // Fails harmlessly on file systems that cannot punch holes.
+        let _trimmed = trim_log(&log, &mut trimmed_bytes);
+        thread::sleep(Duration::from_millis(LOG_CHECK_INTERVAL_MS.into()));
     }
 }
 
-/// Gives the room back that the beginning of a long log takes. What stays is where it was, for those who are reading.
-fn shorten(log: &File, cut_bytes: &mut u64) -> io::Result<()> {
+/// Frees the start of a long log by punching a hole, so that readers' offsets stay valid.
+fn trim_log(log: &File, trimmed_bytes: &mut u64) -> io::Result<()> {
     let surplus = log.metadata()?.len().saturating_sub(LOG_BYTES.0);
-    if surplus >= *cut_bytes + LOG_BYTES.1 {
+    if surplus >= *trimmed_bytes + LOG_BYTES.1 {
         fallocate(log, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, 0, surplus)?;
-        *cut_bytes = surplus;
+        *trimmed_bytes = surplus;
     }
     Ok(())
 }
 
-fn ending(status: ExitStatus, words: &str) -> GuestExit {
-    let last =
-        words.lines().rev().map(str::trim).find(|line| !line.is_empty() && !line.contains(": warning: "));
+fn classify_exit(status: ExitStatus, stderr_tail: &str) -> GuestExit {
+    let last_error = stderr_tail
+        .lines()
+        .rev()
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.contains(": warning: "));
     match (status.code(), status.signal()) {
-        (Some(0), _) if words.contains(BY_SIGNAL) => GuestExit::Killed,
+        (Some(0), _) if stderr_tail.contains(SIGNAL_EXIT_MESSAGE) => GuestExit::Killed,
         (Some(0), _) => GuestExit::SwitchedOff,
         // QEMU explains every other failure.
-        (Some(1), _) if last.is_none() => GuestExit::Failed("its kernel has panicked".to_owned()),
+        (Some(1), _) if last_error.is_none() => GuestExit::Failed("its kernel has panicked".to_owned()),
         (_, Some(SIGKILL)) => GuestExit::Killed,
-        _ => GuestExit::Failed(last.map_or_else(|| format!("QEMU has ended with {status}"), str::to_owned)),
+        _ => GuestExit::Failed(
+            last_error.map_or_else(|| format!("QEMU has ended with {status}"), str::to_owned),
+        ),
     }
 }
 
@@ -214,27 +230,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_log_keeps_its_end_and_gives_back_the_room_of_its_beginning() {
-        let (log, mut cut_bytes) = (tempfile::tempfile().unwrap(), 0);
+    fn trimming_frees_start_of_log_and_keeps_end() {
+        let log = tempfile::tempfile().unwrap();
+        let mut trimmed_bytes = 0;
         for (bytes, expected) in [(1 << 20, 0), (LOG_BYTES.0 + (1 << 19), 0), (LOG_BYTES.0 * 2, LOG_BYTES.0)]
         {
             log.write_all_at(&[b'a'; 1 << 16], bytes - (1 << 16)).unwrap();
-            shorten(&log, &mut cut_bytes).unwrap();
-            assert_eq!(cut_bytes, expected);
+            trim_log(&log, &mut trimmed_bytes).unwrap();
+            assert_eq!(trimmed_bytes, expected);
         }
-        let (mut end, about) = ([0; 3], log.metadata().unwrap());
-        log.read_exact_at(&mut end, about.len() - 3).unwrap();
-        assert_eq!((&end, about.len()), (b"aaa", LOG_BYTES.0 * 2));
-        assert!(about.blocks() * 512 < 1 << 18, "{} blocks", about.blocks());
+        let mut end = [0; 3];
+        let metadata = log.metadata().unwrap();
+        log.read_exact_at(&mut end, metadata.len() - 3).unwrap();
+        assert_eq!((&end, metadata.len()), (b"aaa", LOG_BYTES.0 * 2));
+        assert!(metadata.blocks() * 512 < 1 << 18, "{} blocks", metadata.blocks());
     }
 
     #[test]
-    fn guest_that_closes_its_stderr_ends_in_time_all_the_same() {
+    fn lease_is_enforced_after_stderr_closes() {
         let mut child = Command::new("sleep").arg("60").spawn().unwrap();
-        let mut looks = 0;
+        let mut checks = 0;
         let expire = |child: &mut Child| {
-            looks += 1;
-            if looks == 3 {
+            checks += 1;
+            if checks == 3 {
                 child.kill().unwrap();
             }
         };
@@ -242,10 +260,10 @@ mod tests {
     }
 
     #[test]
-    fn ending_says_who_has_ended_the_guest() {
-        let failed = |why: &str| GuestExit::Failed(why.to_owned());
-        // As wait(2) has them: codes are in the second byte, and signals in the first.
-        for (status, words, expected) in [
+    fn classifies_exit_status_and_stderr() {
+        let failed = |message: &str| GuestExit::Failed(message.to_owned());
+        // Raw wait(2) statuses: the exit code is in the second byte, and the signal in the first.
+        for (status, stderr_tail, expected) in [
             (0, "", GuestExit::SwitchedOff),
             (0, "qemu: warning: TCG doesn't support it\n", GuestExit::SwitchedOff),
             (0, "qemu: terminating on signal 15 from pid 1 (/sbin/init)\n", GuestExit::Killed),
@@ -253,7 +271,11 @@ mod tests {
             (1 << 8, "qemu: warning: slow\nqemu: no such kernel\n\n", failed("qemu: no such kernel")),
             (6, "", failed("QEMU has ended with signal: 6 (SIGABRT)")),
         ] {
-            assert_eq!(ending(ExitStatus::from_raw(status), words), expected, "{status} {words:?}");
+            assert_eq!(
+                classify_exit(ExitStatus::from_raw(status), stderr_tail),
+                expected,
+                "{status} {stderr_tail:?}"
+            );
         }
     }
 }

@@ -16,49 +16,50 @@ use crate::metadata::{
     records::{CordonRecord, HostRecord, ReservedRecord},
 };
 
-/// ChainFire takes seconds to find a machine dead, so nobody needs to ask for each instance.
-const VERDICTS_HOLD: Duration = Duration::from_millis(100);
+/// How long liveness results are cached. ChainFire takes seconds to declare a node dead, so checking on every
+/// placement is unnecessary.
+const LIVENESS_TTL: Duration = Duration::from_millis(100);
 
-/// Records by the names of their machines, with their versions.
-type Written<E> = BTreeMap<String, (Version, E)>;
+/// Versioned records by node name.
+type RecordsByNode<E> = BTreeMap<String, (Version, E)>;
 
 pub(super) struct Inventory {
-    hosts: Written<HostRecord>,
-    cordons: Written<CordonRecord>,
-    reserved: Written<ReservedRecord>,
+    hosts: RecordsByNode<HostRecord>,
+    cordons: RecordsByNode<CordonRecord>,
+    reserved: RecordsByNode<ReservedRecord>,
     is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>,
-    /// Made of the records, as it is needed to place an instance.
-    machines: BTreeMap<String, Machine>,
-    /// The same for everybody else, for as long as nothing changes.
-    all: Option<Arc<BTreeMap<String, Host>>>,
-    judged_at: Option<Instant>,
+    /// The scheduler's view of the nodes, derived from the records.
+    nodes: BTreeMap<String, Machine>,
+    /// The cached result of `all`, cleared on every change.
+    snapshot: Option<Arc<BTreeMap<String, Host>>>,
+    liveness_checked_at: Option<Instant>,
 }
 
-/// A machine for an instance.
+/// The node chosen for a placement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Found {
-    pub(crate) machine: String,
-    /// Of its host record.
+pub(crate) struct NodeChoice {
+    pub(crate) node: String,
+    /// The version of the node's host record.
     pub(crate) version: Version,
-    /// What is thought to be reserved there.
+    /// The cached reservations that the choice was based on.
     pub(crate) reserved: Resources,
 }
 
 impl Inventory {
     pub(super) fn new(is_dead: Arc<dyn Fn(&str) -> bool + Send + Sync>) -> Self {
         Self {
-            hosts: Written::new(),
-            cordons: Written::new(),
-            reserved: Written::new(),
+            hosts: RecordsByNode::new(),
+            cordons: RecordsByNode::new(),
+            reserved: RecordsByNode::new(),
             is_dead,
-            machines: BTreeMap::new(),
-            all: None,
-            judged_at: None,
+            nodes: BTreeMap::new(),
+            snapshot: None,
+            liveness_checked_at: None,
         }
     }
 
-    /// Takes over what a revision says of a record; `None`: it was deleted.
-    pub(super) fn take(&mut self, key: &str, version: Version, value: Option<&[u8]>) {
+    /// Applies a change to one record. `None` means that it was deleted.
+    pub(super) fn apply(&mut self, key: &str, version: Version, value: Option<&[u8]>) {
         let name = key.rsplit('/').next().unwrap_or_default();
         if key.starts_with(keys::HOSTS) {
             put(&mut self.hosts, (name, key), version, value);
@@ -67,120 +68,129 @@ impl Inventory {
         } else {
             put(&mut self.reserved, (name, key), version, value);
         }
-        self.update(name);
+        self.rebuild_node(name);
     }
 
-    /// Takes over all records under a prefix, as one revision has them.
-    pub(super) fn list(&mut self, prefix: &str, revision: Version, records: &[Record]) {
-        // After a restore, records have lower versions than the known ones. Only what was learned behind the listing stays.
+    /// Replaces all records under a prefix with a listing taken at `revision`.
+    pub(super) fn apply_listing(&mut self, prefix: &str, revision: Version, records: &[Record]) {
+        // Clear first, because restored records can have lower versions than the cached ones. Only entries
+        // newer than the listing survive.
         let names = self.hosts.keys().chain(self.cordons.keys()).chain(self.reserved.keys());
-        let known: BTreeSet<String> = names.map(|name| format!("{prefix}{name}")).collect();
-        for key in &known {
-            self.take(key, revision, None);
+        let cached: BTreeSet<String> = names.map(|name| format!("{prefix}{name}")).collect();
+        for key in &cached {
+            self.apply(key, revision, None);
         }
         for Record { key, value, version } in records {
-            self.take(key, *version, Some(value));
+            self.apply(key, *version, Some(value));
         }
     }
 
-    pub(super) fn learn(&mut self, machine: &str, version: Version, record: ReservedRecord) {
-        // Of what is gone, no version says since when.
-        if version == Version::ABSENT || !is_newer(&self.reserved, machine, version) {
-            self.reserved.insert(machine.to_owned(), (version, record));
-            self.update(machine);
+    pub(super) fn update_reserved(&mut self, node: &str, version: Version, record: ReservedRecord) {
+        // A missing record has no version to compare.
+        if version == Version::ABSENT || !is_newer(&self.reserved, node, version) {
+            self.reserved.insert(node.to_owned(), (version, record));
+            self.rebuild_node(node);
         }
     }
 
-    pub(super) fn find(&mut self, wish: &PlacementRequest<'_>, salt: u64) -> Result<Found, Refusals> {
-        self.judge();
-        let machine = place(&self.machines, wish, salt)?;
-        let version = self.hosts.get(&machine).map_or(Version::ABSENT, |(version, _)| *version);
-        let reserved = self.machines.get(&machine).map(|machine| machine.reserved).unwrap_or_default();
-        Ok(Found { machine, version, reserved })
+    pub(super) fn choose_node(
+        &mut self,
+        request: &PlacementRequest<'_>,
+        salt: u64,
+    ) -> Result<NodeChoice, Refusals> {
+        self.refresh_liveness();
+        let node = place(&self.nodes, request, salt)?;
+        let version = self.hosts.get(&node).map_or(Version::ABSENT, |(version, _)| *version);
+        let reserved = self.nodes.get(&node).map(|node| node.reserved).unwrap_or_default();
+        Ok(NodeChoice { node, version, reserved })
     }
 
     pub(super) fn all(&mut self) -> Arc<BTreeMap<String, Host>> {
-        self.judge();
-        if let Some(all) = &self.all {
-            return Arc::clone(all);
+        self.refresh_liveness();
+        if let Some(snapshot) = &self.snapshot {
+            return Arc::clone(snapshot);
         }
         let host = |(name, (_, record)): (&String, &(Version, HostRecord))| {
-            let Machine { reserved, is_cordoned, is_dead, .. } = *self.machines.get(name)?;
+            let Machine { reserved, is_cordoned, is_dead, .. } = *self.nodes.get(name)?;
             let instances = self.reserved.get(name).map_or(0, |(_, reserved)| reserved.instances.len());
             Some((name.clone(), Host { record: record.clone(), reserved, instances, is_cordoned, is_dead }))
         };
-        let all = Arc::new(self.hosts.iter().filter_map(host).collect());
-        self.all = Some(Arc::clone(&all));
-        all
+        let snapshot = Arc::new(self.hosts.iter().filter_map(host).collect());
+        self.snapshot = Some(Arc::clone(&snapshot));
+        snapshot
     }
 
-    /// Puts a machine together anew.
-    fn update(&mut self, name: &str) {
-        self.all = None;
+    /// Rebuilds the scheduler's view of one node.
+    fn rebuild_node(&mut self, name: &str) {
+        self.snapshot = None;
         let Some((_, host)) = self.hosts.get(name) else {
-            self.machines.remove(name);
+            self.nodes.remove(name);
             return;
         };
-        let machine = Machine {
+        let node = Machine {
             zone: host.zone.clone(),
             capacity: host.capacity,
-            reserved: self.reserved.get(name).map(|(_, reserved)| total(reserved)).unwrap_or_default(),
+            reserved: self
+                .reserved
+                .get(name)
+                .map(|(_, reserved)| total_reserved(reserved))
+                .unwrap_or_default(),
             is_cordoned: self.cordons.contains_key(name),
             is_dead: (self.is_dead)(&host.node),
         };
-        self.machines.insert(name.to_owned(), machine);
+        self.nodes.insert(name.to_owned(), node);
     }
 
-    /// Asks which machines are dead, if that was long ago.
-    fn judge(&mut self) {
-        if self.judged_at.is_some_and(|at| at.elapsed() < VERDICTS_HOLD) {
+    /// Rechecks which nodes are dead, if the cached results have expired.
+    fn refresh_liveness(&mut self) {
+        if self.liveness_checked_at.is_some_and(|at| at.elapsed() < LIVENESS_TTL) {
             return;
         }
-        self.judged_at = Some(Instant::now());
-        for (name, machine) in &mut self.machines {
+        self.liveness_checked_at = Some(Instant::now());
+        for (name, node) in &mut self.nodes {
             let is_dead = self.hosts.get(name).is_some_and(|(_, host)| (self.is_dead)(&host.node));
-            if machine.is_dead != is_dead {
-                machine.is_dead = is_dead;
-                self.all = None;
+            if node.is_dead != is_dead {
+                node.is_dead = is_dead;
+                self.snapshot = None;
             }
         }
     }
 }
 
-/// Whether what is known of a machine is newer than this.
-fn is_newer<E>(written: &Written<E>, name: &str, version: Version) -> bool {
-    written.get(name).is_some_and(|(known, _)| *known > version)
+/// Whether a node's cached record is newer than `version`.
+fn is_newer<E>(records: &RecordsByNode<E>, name: &str, version: Version) -> bool {
+    records.get(name).is_some_and(|(cached, _)| *cached > version)
 }
 
 fn put<E: Entity>(
-    written: &mut Written<E>,
+    records: &mut RecordsByNode<E>,
     (name, key): (&str, &str),
     version: Version,
     value: Option<&[u8]>,
 ) {
-    if is_newer(written, name, version) {
+    if is_newer(records, name, version) {
         return;
     }
     match value.map(|value| decode(key, value)).transpose() {
         Ok(Some(record)) => {
-            written.insert(name.to_owned(), (version, record));
+            records.insert(name.to_owned(), (version, record));
         }
         Ok(None) => {
-            written.remove(name);
+            records.remove(name);
         }
         Err(error) => {
             tracing::warn!(error = %chain(&error), "a node runs a newer version than this process, which places nothing on it");
-            written.remove(name);
+            records.remove(name);
         }
     }
 }
 
-/// All that is reserved at a machine.
-pub(crate) fn total(record: &ReservedRecord) -> Resources {
+/// Sums a node's reservations.
+pub(crate) fn total_reserved(record: &ReservedRecord) -> Resources {
     let disks = Resources { disk_gib: record.volumes.values().sum(), ..Resources::default() };
-    record.instances.values().fold(disks, |sum, own| Resources {
-        cpus: sum.cpus.saturating_add(own.cpus),
-        memory_mib: sum.memory_mib.saturating_add(own.memory_mib),
-        disk_gib: sum.disk_gib.saturating_add(own.disk_gib),
+    record.instances.values().fold(disks, |sum, instance| Resources {
+        cpus: sum.cpus.saturating_add(instance.cpus),
+        memory_mib: sum.memory_mib.saturating_add(instance.memory_mib),
+        disk_gib: sum.disk_gib.saturating_add(instance.disk_gib),
     })
 }

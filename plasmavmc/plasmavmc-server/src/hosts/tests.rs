@@ -1,4 +1,4 @@
-//! What becomes known of machines, and when.
+//! Tests of the node cache.
 
 use metadata_store::{Commit, EmbeddedStore, Entity, Write, encode};
 use tempfile::TempDir;
@@ -21,61 +21,61 @@ fn host(node: &str) -> HostRecord {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machine_is_known_with_all_that_is_written_of_it() {
-    let folder = TempDir::new().unwrap();
-    let store = EmbeddedStore::open(folder.path(), NAMESPACE, TIMEOUT).await.unwrap();
+async fn cache_combines_host_cordon_and_reservations() {
+    let dir = TempDir::new().unwrap();
+    let store = EmbeddedStore::open(dir.path(), NAMESPACE, TIMEOUT).await.unwrap();
     let store = ServiceStore::over(Arc::new(store));
     put(&store, keys::host("a"), &host("gone")).await;
     let hosts = Hosts::follow(&store, Arc::new(|node| node == "gone"));
-    let all = hosts.all().await.unwrap();
-    assert!(all["a"].is_dead && !all["a"].is_cordoned);
-    let refused = hosts.find(&PlacementRequest::default(), 0).await.unwrap().unwrap_err();
-    assert_eq!(refused.to_string(), "a does not answer");
+    let nodes = hosts.all().await.unwrap();
+    assert!(nodes["a"].is_dead && !nodes["a"].is_cordoned);
+    let refusals = hosts.choose_node(&PlacementRequest::default(), 0).await.unwrap().unwrap_err();
+    assert_eq!(refusals.to_string(), "a does not answer");
 
     put(&store, keys::host("b"), &host("b")).await;
     put(&store, keys::cordon("b"), &CordonRecord::default()).await;
-    let own = Resources { cpus: 2, memory_mib: 1_024, disk_gib: 0 };
+    let compute = Resources { cpus: 2, memory_mib: 1_024, disk_gib: 0 };
     let reserved = ReservedRecord {
-        instances: [(Uuid::now_v7(), own)].into(),
+        instances: [(Uuid::now_v7(), compute)].into(),
         volumes: [(Uuid::now_v7(), 7), (Uuid::now_v7(), 3)].into(),
     };
     put(&store, keys::reserved("b"), &reserved).await;
-    let whole = Host {
+    let expected = Host {
         record: host("b"),
-        reserved: Resources { disk_gib: 10, ..own },
+        reserved: Resources { disk_gib: 10, ..compute },
         instances: 1,
         is_cordoned: true,
         is_dead: false,
     };
-    let until = async || {
-        while hosts.all().await.unwrap().get("b") != Some(&whole) {
+    let cache_is_current = async || {
+        while hosts.all().await.unwrap().get("b") != Some(&expected) {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(TIMEOUT, until()).await.unwrap();
+    timeout(TIMEOUT, cache_is_current()).await.unwrap();
 }
 
 #[test]
-fn what_was_just_read_is_not_replaced_by_older_news() {
-    let mut known = Inventory::new(Arc::new(|_| false));
-    let at = |version, key: String, value: &[u8]| Record {
+fn stale_events_do_not_overwrite_newer_reads() {
+    let mut inventory = Inventory::new(Arc::new(|_| false));
+    let record_at = |version, key: String, value: &[u8]| Record {
         key,
         value: value.to_vec().into(),
         version: Version(version),
     };
     let value = encode(&host("a")).unwrap();
-    known.list(keys::HOSTS, Version(1), &[at(1, keys::host("a"), &value)]);
+    inventory.apply_listing(keys::HOSTS, Version(1), &[record_at(1, keys::host("a"), &value)]);
     let reserved = |cpus| ReservedRecord {
         instances: [(Uuid::nil(), Resources { cpus, ..Resources::default() })].into(),
         ..ReservedRecord::default()
     };
-    known.learn("a", Version(5), reserved(4));
-    known.take(&keys::reserved("a"), Version(3), Some(&encode(&reserved(1)).unwrap()));
-    known.list(keys::RESERVED, Version(4), &[]);
-    let found = known.find(&PlacementRequest::default(), 0).unwrap();
-    assert_eq!((found.version, found.reserved.cpus), (Version(1), 4));
-    known.take(&keys::reserved("a"), Version(6), None);
-    assert_eq!(known.all()["a"].reserved, Resources::default());
-    known.list(keys::HOSTS, Version(7), &[]);
-    assert!(known.all().is_empty());
+    inventory.update_reserved("a", Version(5), reserved(4));
+    inventory.apply(&keys::reserved("a"), Version(3), Some(&encode(&reserved(1)).unwrap()));
+    inventory.apply_listing(keys::RESERVED, Version(4), &[]);
+    let choice = inventory.choose_node(&PlacementRequest::default(), 0).unwrap();
+    assert_eq!((choice.version, choice.reserved.cpus), (Version(1), 4));
+    inventory.apply(&keys::reserved("a"), Version(6), None);
+    assert_eq!(inventory.all()["a"].reserved, Resources::default());
+    inventory.apply_listing(keys::HOSTS, Version(7), &[]);
+    assert!(inventory.all().is_empty());
 }

@@ -1,7 +1,7 @@
 //! Selects the accelerator: KVM if it is fast, otherwise QEMU's emulation (TCG).
 //!
-//! That there is `/dev/kvm` says little. Where a machine is a guest itself, it may be there and emulate one instruction after the other, a thousand
-//! times more slowly than QEMU would. So a processor is made there, and has to run.
+//! The presence of `/dev/kvm` is not enough. Under nested virtualization, KVM may emulate each instruction, a
+//! thousand times more slowly than QEMU. The probe therefore creates a vCPU and times it.
 
 use std::{
     fs, io,
@@ -9,96 +9,94 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::kvm::{DEVICE, Processor};
+use super::kvm::{BenchmarkVcpu, DEVICE};
 
-/// The processor has to run so many loops, which takes any real one about a millisecond.
+/// The probe's loop iterations, which take about a millisecond on real hardware.
 const LOOPS: u32 = 1_000_000;
-/// They are run in parts, so that nobody waits for one that is slow.
-const PARTS: u32 = 100;
+/// The iterations run in batches, so that a slow probe can be abandoned early.
+const BATCHES: u32 = 100;
 const TIMEOUT: Duration = Duration::from_millis(250);
-/// How much memory QEMU takes for what it has translated. Its default would be more than small guests have. With much less, it translates
-/// everything again and again.
-const TRANSLATED_MIB: (u32, u32) = (64, 256);
+/// The minimum and maximum size of TCG's translation cache. QEMU's default exceeds a small guest's memory,
+/// and a much smaller cache causes constant retranslation.
+const TRANSLATION_CACHE_MIB: (u32, u32) = (64, 256);
 
 /// How processors are virtualized.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Accelerator {
     /// `kvm` or `tcg`.
     pub(super) name: &'static str,
-    /// Why that one, for people.
+    /// A human-readable reason for the choice.
     pub(super) reason: String,
-    /// Who is in this group may use it.
+    /// The group required to open `/dev/kvm`, if any.
     pub(super) group: Option<u32>,
 }
 
 impl Accelerator {
-    /// QEMU emulates them.
+    /// Selects TCG.
     pub(super) fn emulated(reason: impl Into<String>) -> Self {
         Self { name: "tcg", reason: reason.into(), group: None }
     }
 
-    /// The machine's own processors run them, if they do.
-    ///
-    /// # Errors
-    /// Why not, for people.
-    pub(super) fn own() -> Result<Self, String> {
+    /// Selects KVM if it is usable and fast, or returns a human-readable reason why not.
+    pub(super) fn probe_kvm() -> Result<Self, String> {
         let unusable = |error: io::Error| match error.kind() {
             io::ErrorKind::NotFound => format!("there is no {DEVICE}"),
             _ => format!("{DEVICE} does not work: {error}"),
         };
-        let reason = judge(try_out().map_err(unusable)?)?;
-        let about = fs::metadata(DEVICE).map_err(unusable)?;
-        let group = group(about.gid(), about.mode())?;
+        let reason = evaluate_benchmark(run_benchmark().map_err(unusable)?)?;
+        let metadata = fs::metadata(DEVICE).map_err(unusable)?;
+        let group = required_group(metadata.gid(), metadata.mode())?;
         Ok(Self { name: "kvm", reason, group })
     }
 
-    /// As QEMU is told.
+    /// Returns the value of QEMU's `-accel` option.
     pub(super) fn option(&self, memory_mib: u32) -> String {
         match self.name {
-            "tcg" => format!("tcg,tb-size={}", translated_mib(memory_mib)),
+            "tcg" => format!("tcg,tb-size={}", translation_cache_mib(memory_mib)),
             name => name.to_owned(),
         }
     }
 
-    /// How much memory a guest's process has beyond the guest's own.
+    /// The memory that a QEMU process needs in addition to the guest's RAM.
     pub(super) fn overhead_mib(memory_mib: u32) -> u32 {
-        // The kernel writes down where the guest's memory is, and QEMU has devices with their buffers.
-        translated_mib(memory_mib) + memory_mib / 32 + 512
+        // Allow for the kernel's page tables and QEMU's device buffers.
+        translation_cache_mib(memory_mib) + memory_mib / 32 + 512
     }
 }
 
-fn translated_mib(memory_mib: u32) -> u32 {
-    (memory_mib / 8).clamp(TRANSLATED_MIB.0, TRANSLATED_MIB.1)
+fn translation_cache_mib(memory_mib: u32) -> u32 {
+    (memory_mib / 8).clamp(TRANSLATION_CACHE_MIB.0, TRANSLATION_CACHE_MIB.1)
 }
 
-/// Lets a processor run. Returns how many loops it has made, and in what time.
-fn try_out() -> io::Result<(u32, Duration)> {
-    let mut processor = Processor::new(LOOPS / PARTS)?;
-    let (begin, mut parts) = (Instant::now(), 0);
-    while parts < PARTS && begin.elapsed() < TIMEOUT {
+/// Runs a test vCPU. Returns the completed iterations and the elapsed time.
+fn run_benchmark() -> io::Result<(u32, Duration)> {
+    let mut processor = BenchmarkVcpu::new(LOOPS / BATCHES)?;
+    let start = Instant::now();
+    let mut batches = 0;
+    while batches < BATCHES && start.elapsed() < TIMEOUT {
         processor.run()?;
-        parts += 1;
+        batches += 1;
     }
-    Ok((parts * (LOOPS / PARTS), begin.elapsed()))
+    Ok((batches * (LOOPS / BATCHES), start.elapsed()))
 }
 
-/// Whether a processor is fast that has made so many loops in such a time.
-fn judge((loops, time): (u32, Duration)) -> Result<String, String> {
-    let time_ms = time.as_secs_f64() * 1e3;
+/// Accepts KVM if the benchmark completed. Both outcomes carry an explanation.
+fn evaluate_benchmark((loops, elapsed): (u32, Duration)) -> Result<String, String> {
+    let time_ms = elapsed.as_secs_f64() * 1e3;
     if loops == LOOPS {
         return Ok(format!("{DEVICE} runs {LOOPS} loops in {time_ms:.1} ms"));
     }
-    let whole_ms = time_ms * f64::from(LOOPS) / f64::from(loops.max(1));
+    let projected_ms = time_ms * f64::from(LOOPS) / f64::from(loops.max(1));
     Err(format!(
-        "{DEVICE} is too slow: it would take {whole_ms:.0} ms for {LOOPS} loops, and processors take about 1 ms"
+        "{DEVICE} is too slow: it would take {projected_ms:.0} ms for {LOOPS} loops, and processors take about 1 ms"
     ))
 }
 
-/// Who may use it besides root, which no guest is: everybody, or a group.
-fn group(group: u32, mode: u32) -> Result<Option<u32>, String> {
+/// Returns the group that an unprivileged guest needs for `/dev/kvm`, or `None` if all users have access.
+fn required_group(group: u32, mode: u32) -> Result<Option<u32>, String> {
     match (mode & 0o006 == 0o006, mode & 0o060 == 0o060) {
         (true, _) => Ok(None),
-        // Those who are in root's group may do much else.
+        // Membership in root's group would grant too much else.
         (false, true) if group != 0 => Ok(Some(group)),
         _ => Err(format!(
             "only root may use {DEVICE}, and guests are other users; give it to the group kvm, with mode 0660"
@@ -111,28 +109,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn processor_is_judged_by_its_time() {
+    fn incomplete_benchmark_rejects_kvm() {
         assert_eq!(
-            judge((LOOPS, Duration::from_micros(1_234))).unwrap(),
+            evaluate_benchmark((LOOPS, Duration::from_micros(1_234))).unwrap(),
             "/dev/kvm runs 1000000 loops in 1.2 ms"
         );
-        let slow = judge((170_000, Duration::from_millis(255))).unwrap_err();
+        let slow = evaluate_benchmark((170_000, Duration::from_millis(255))).unwrap_err();
         assert!(slow.contains("would take 1500 ms for 1000000 loops"), "{slow}");
-        judge((0, Duration::from_secs(1))).unwrap_err();
+        evaluate_benchmark((0, Duration::from_secs(1))).unwrap_err();
     }
 
     #[test]
-    fn nobody_waits_long_for_a_processor_that_is_slow() {
-        let begin = Instant::now();
-        match Accelerator::own() {
-            Ok(own) => assert_eq!(own.name, "kvm"),
-            Err(why) => assert!(why.contains(DEVICE), "{why}"),
+    fn kvm_probe_finishes_quickly() {
+        let start = Instant::now();
+        match Accelerator::probe_kvm() {
+            Ok(kvm) => assert_eq!(kvm.name, "kvm"),
+            Err(reason) => assert!(reason.contains(DEVICE), "{reason}"),
         }
-        photon_testkit::budget::time("probing KVM", begin.elapsed(), TIMEOUT * 10);
+        photon_testkit::budget::time("probing KVM", start.elapsed(), TIMEOUT * 10);
     }
 
     #[test]
-    fn guests_are_in_no_group_that_they_do_not_need() {
+    fn guests_join_kvm_group_only_if_required() {
         for (owner, mode, expected) in [
             (104, 0o20_660, Some(Some(104))),
             (104, 0o20_666, Some(None)),
@@ -140,12 +138,12 @@ mod tests {
             (0, 0o20_660, None),
             (0, 0o20_600, None),
         ] {
-            assert_eq!(group(owner, mode).ok(), expected, "{owner} {mode:o}");
+            assert_eq!(required_group(owner, mode).ok(), expected, "{owner} {mode:o}");
         }
     }
 
     #[test]
-    fn small_guests_take_little_memory_for_what_is_translated() {
+    fn translation_cache_scales_with_guest_memory() {
         let options = [128, 1_024, 65_536].map(|memory_mib| Accelerator::emulated("").option(memory_mib));
         assert_eq!(options, ["tcg,tb-size=64", "tcg,tb-size=128", "tcg,tb-size=256"]);
     }

@@ -1,39 +1,39 @@
-//! Finds guests again that an earlier process has started.
+//! Adopts guests started by an earlier process.
 
 use std::{io, sync::Arc};
 
 use uuid::Uuid;
 
-use super::{Guest, Hypervisor, HypervisorError, SAYS_WHY_WITHIN, folder::Folder};
+use super::{GUARD_EXIT_TIMEOUT, Guest, Hypervisor, HypervisorError, folder::GuestDir};
 
 impl Hypervisor {
-    /// What an earlier process has started: a guest that runs, or one that has ended while nobody looked. `None`: there is none, or the machine was
-    /// switched off since.
+    /// Adopts a guest that is still running or has exited unobserved. Returns `None` if there is no such
+    /// guest, or the node has rebooted since.
     pub(crate) async fn adopt(&self, id: Uuid) -> Result<Option<Guest>, HypervisorError> {
-        let Some(folder) = Folder::find(self.place(id))?.map(Arc::new) else { return Ok(None) };
-        if folder.is_apart()? {
-            // Nobody has heard of it.
-            folder.clear().await?;
+        let Some(dir) = GuestDir::open(self.guest_path(id))?.map(Arc::new) else { return Ok(None) };
+        if dir.is_quarantined()? {
+            // The guest was still being prepared and was never handed out.
+            dir.kill_processes().await?;
             return Ok(None);
         }
-        let Some(record) = folder.record()? else {
-            return if folder.is_inhabited()? { Err(HypervisorError::Foreign) } else { Ok(None) };
+        let Some(record) = dir.record()? else {
+            return if dir.has_process()? { Err(HypervisorError::IncompatibleVersion) } else { Ok(None) };
         };
-        if folder.is_inhabited()? {
-            match Guest::meet(Arc::clone(&folder), record.clone(), &self.0.limits).await {
-                // One that listens at sockets which are gone is nobody's, and ends as well.
-                Err(HypervisorError::Ended) => folder.vacate(SAYS_WHY_WITHIN).await?,
-                met => return met.map(Some),
+        if dir.has_process()? {
+            match Guest::connect(Arc::clone(&dir), record.clone(), &self.0.limits).await {
+                // A process whose sockets are gone cannot be managed, so it is killed too.
+                Err(HypervisorError::Exited) => dir.wait_then_kill(GUARD_EXIT_TIMEOUT).await?,
+                connected => return connected.map(Some),
             }
         }
-        self.0.limits.lift(id);
-        Ok(folder.ending()?.map(|ending| Guest::late(folder, record, ending)))
+        self.0.limits.remove(id);
+        Ok(dir.last_exit()?.map(|exit| Guest::already_exited(dir, record, exit)))
     }
 
-    /// Ends a guest, if it runs, whether its process hears anything or not.
-    pub(crate) async fn end(&self, id: Uuid) -> io::Result<()> {
-        let Some(folder) = Folder::find(self.place(id))? else { return Ok(()) };
-        folder.clear().await?;
-        folder.forget_ending()
+    /// Kills a guest if it is running, even if QEMU is unresponsive.
+    pub(crate) async fn kill(&self, id: Uuid) -> io::Result<()> {
+        let Some(dir) = GuestDir::open(self.guest_path(id))? else { return Ok(()) };
+        dir.kill_processes().await?;
+        dir.clear_last_exit()
     }
 }

@@ -1,4 +1,4 @@
-//! Finds out what this node can give to guests.
+//! Detects the virtual hardware that this node supports.
 
 use std::{fs, io, path::Path, process::Stdio, time::Duration};
 
@@ -11,16 +11,16 @@ use crate::{
     hardware::{Capabilities, Firmware, OPTIONAL_CPU_FEATURES},
 };
 
-/// QEMU answers in some milliseconds, unless the node is very busy.
+/// QEMU responds within milliseconds, unless the node is very busy.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
-const QUESTIONS: &str = r#"{"execute": "qmp_capabilities"}
+const PROBE_COMMANDS: &str = r#"{"execute": "qmp_capabilities"}
 {"execute": "query-version", "id": "version"}
 {"execute": "query-cpu-definitions", "id": "models"}
 {"execute": "query-cpu-model-expansion", "id": "features", "arguments": {"type": "static", "model": {"name": "max"}}}
 {"execute": "quit"}
 "#;
 
-/// Asks a QEMU that has no guest.
+/// Queries a QEMU process that runs no guest.
 pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::Result<Capabilities> {
     let mut qemu = Command::new(&node.qemu);
     qemu.args([
@@ -35,18 +35,19 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
         accelerator.name,
     ]);
     let mut qemu = qemu.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    // It stays open: at its end, QEMU may drop the questions that wait.
-    let mut questions = qemu.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-    questions.write_all(QUESTIONS.as_bytes()).await?;
-    let printed = timeout(PROBE_TIMEOUT, qemu.wait_with_output()).await??.stdout;
-    let answers: Vec<Value> =
-        serde_json::Deserializer::from_slice(&printed).into_iter().map_while(Result::ok).collect();
-    let answer = |id: &str| {
-        let found = answers.iter().find(|answer| answer["id"] == id).and_then(|answer| answer.get("return"));
-        found.ok_or_else(|| io::Error::other(format!("{} does not report its {id}", node.qemu.display())))
+    // Keep stdin open, because QEMU may drop queued commands at EOF.
+    let mut stdin = qemu.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    stdin.write_all(PROBE_COMMANDS.as_bytes()).await?;
+    let stdout = timeout(PROBE_TIMEOUT, qemu.wait_with_output()).await??.stdout;
+    let replies: Vec<Value> =
+        serde_json::Deserializer::from_slice(&stdout).into_iter().map_while(Result::ok).collect();
+    let reply = |id: &str| {
+        let value = replies.iter().find(|reply| reply["id"] == id).and_then(|reply| reply.get("return"));
+        value.ok_or_else(|| io::Error::other(format!("{} does not report its {id}", node.qemu.display())))
     };
-    let (version, features) = (&answer("version")?["qemu"], &answer("features")?["model"]["props"]);
-    let models = answer("models")?.as_array().into_iter().flatten();
+    let version = &reply("version")?["qemu"];
+    let features = &reply("features")?["model"]["props"];
+    let models = reply("models")?.as_array().into_iter().flatten();
     let models =
         models.filter(|model| model["unavailable-features"] == json!([]) && model["migration-safe"] == true);
     let exists = |(code, variables)| [code, variables].iter().all(|name| node.ovmf_dir.join(name).exists());
@@ -59,7 +60,7 @@ pub(super) async fn probe(node: &NodeConfig, accelerator: &Accelerator) -> io::R
             .map(str::to_owned)
             .collect(),
         has_uefi: Firmware::Uefi.files().is_some_and(exists),
-        has_tpm: template::find(Path::new(tpm::PROGRAM)).is_absolute(),
+        has_tpm: template::resolve_program(Path::new(tpm::PROGRAM)).is_absolute(),
     })
 }
 
@@ -68,20 +69,21 @@ impl Hypervisor {
         &self.0.capabilities
     }
 
-    /// The UEFI variables of a new instance.
-    pub(crate) fn first_variables(&self, firmware: Firmware) -> Result<Vec<u8>, HypervisorError> {
+    /// Reads the initial UEFI variables for a new instance.
+    pub(crate) fn initial_uefi_variables(&self, firmware: Firmware) -> Result<Vec<u8>, HypervisorError> {
         let path = self.0.ovmf_dir.join(firmware.files().unwrap_or_default().1);
         fs::read(&path).map_err(|error| HypervisorError::File(path, error))
     }
 
-    /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some writes, and 10 does not.
+    /// Whether memory arrives intact if the guest runs while it is copied. Under TCG, QEMU 7.2 misses some
+    /// writes, and 10 does not.
     pub(crate) fn has_safe_precopy(&self) -> bool {
         self.0.accelerator.name == "kvm" || self.0.capabilities.qemu_version.0 >= 10
     }
 
-    /// Whether the kernel can move a guest's packets.
-    pub(super) fn offers_vhost(&self, order: &GuestSpec) -> bool {
-        let has_virtio = order.hardware.as_ref().is_some_and(|hardware| !hardware.has_e1000);
+    /// Whether the guest's network interfaces can use vhost-net.
+    pub(super) fn can_use_vhost(&self, spec: &GuestSpec) -> bool {
+        let has_virtio = spec.hardware.as_ref().is_some_and(|hardware| !hardware.has_e1000);
         has_virtio && self.0.accelerator.name == "kvm" && files::vhost().is_ok()
     }
 }

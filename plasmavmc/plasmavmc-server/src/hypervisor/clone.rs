@@ -1,8 +1,9 @@
-//! Clones: guests that go on from where a template is. They share what it has in memory, and write to their own copies of pages.
+//! Clones: guests that resume from a template's saved state and share its memory copy-on-write.
 //!
-//! At first, all of them have the same secrets, and make the same random numbers. So a program waits in the template's guest ([`WAIT`]), which each clone
-//! finds running: it takes randomness, the time, a name and keys from here. Before it has said that this is done, nobody gets the guest, and a
-//! process that finds it ends it.
+//! All clones start with the same secrets and random number generator state. A script ([`WAIT_SCRIPT`]) is
+//! therefore left waiting in the template's guest, and in each clone it receives entropy, the time, a host
+//! name and keys from this module. Until the script confirms this, the guest is not handed out, and a
+//! restarted process kills it instead of adopting it.
 
 mod reseed;
 
@@ -18,97 +19,98 @@ pub(super) use self::reseed::PROGRAM;
 use self::reseed::message;
 use super::{
     Guest, GuestSpec, Hypervisor, HypervisorError,
-    folder::{CLONE, Folder},
-    record::Seats,
+    folder::{CLONE, GuestDir},
+    record::PciSlots,
     template::Template,
-    wire::Wire,
+    wire::LineSocket,
 };
 use crate::open_ssh::KeyPair;
 
-/// What waits in the guest of a template.
-pub(super) const WAIT: &str = include_str!("clone/wait.sh");
-/// What it says: that it wants a key of SSH, and that the guest is ready. With cloud-init, that wants to hear more.
-const WANTS_KEY: &[u8] = b"key\n";
-const WANTS_SEED: &[u8] = b"ready cloud-init\n";
-/// It takes some hundredths of a second, or much more where many begin at once.
-const TOLD_WITHIN: Duration = Duration::from_secs(60);
+/// The script that waits in a template's guest.
+pub(super) const WAIT_SCRIPT: &str = include_str!("clone/wait.sh");
+/// The script's request for an SSH key.
+const KEY_REQUEST: &[u8] = b"key\n";
+/// The script's ready message in a guest with cloud-init, which also needs a seed disk.
+const READY_FOR_SEED: &[u8] = b"ready cloud-init\n";
+/// The handshake takes tens of milliseconds, but much longer when many clones start at once.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 const LINE_BYTES_MAX: usize = 1 << 10;
 
 impl Hypervisor {
-    /// Starts a new guest that goes on from a template. `None`: it cannot, as it is not as the template is.
-    pub(crate) async fn start_from(
+    /// Starts a new guest as a clone of a template. Returns `None` if the guest does not match the template.
+    pub(crate) async fn start_clone(
         &self,
-        order: &GuestSpec,
+        spec: &GuestSpec,
         template: &Template,
     ) -> Result<Option<Guest>, HypervisorError> {
-        let bare = template.bare(order);
-        let seats = Seats::arrange(&Seats::default(), &bare);
-        let is_small = order.disks.len() + order.nics.len() <= usize::from(seats.seed());
-        if !is_small || !self.is_new(order.id)? || !self.fits(&bare, template)? {
+        let base_spec = template.base_spec(spec);
+        let slots = PciSlots::arrange(&PciSlots::default(), &base_spec);
+        let devices_fit = spec.disks.len() + spec.nics.len() <= usize::from(slots.seed());
+        if !devices_fit || !self.is_new(spec.id)? || !self.is_compatible(&base_spec, template)? {
             return Ok(None);
         }
-        let guest = self.begin(&bare, Some(template.memory()?)).await?;
-        let begun = guest.go_on(order, template).await;
-        if begun.is_err() {
-            guest.folder().clear().await?;
+        let guest = self.start_with_memory(&base_spec, Some(template.memory()?)).await?;
+        let result = guest.resume_clone(spec, template).await;
+        if result.is_err() {
+            guest.dir().kill_processes().await?;
         }
-        begun.map(|()| Some(guest))
+        result.map(|()| Some(guest))
     }
 
     /// Whether no guest of this id was ever started here.
     pub(crate) fn is_new(&self, id: Uuid) -> io::Result<bool> {
-        let folder = Folder::find(self.place(id))?;
-        Ok(folder.map(|folder| folder.record()).transpose()?.flatten().is_none())
+        let dir = GuestDir::open(self.guest_path(id))?;
+        Ok(dir.map(|dir| dir.record()).transpose()?.flatten().is_none())
     }
 }
 
 impl Guest {
-    async fn go_on(&self, order: &GuestSpec, template: &Template) -> Result<(), HypervisorError> {
-        // The guest has to find somebody there when it goes on.
-        let mut way = Wire::new(self.folder().connect(CLONE).await?, LINE_BYTES_MAX);
-        self.monitor().load(template.state()?).await?;
+    async fn resume_clone(&self, spec: &GuestSpec, template: &Template) -> Result<(), HypervisorError> {
+        // Connect first, so that the script finds the channel open when the guest resumes.
+        let mut channel = LineSocket::new(self.dir().connect(CLONE).await?, LINE_BYTES_MAX);
+        self.monitor().load_device_state(template.state()?).await?;
         self.resume().await?;
-        let wants_seed = in_time(tell(&mut way, order)).await?;
-        if let Some(seed) = order.seed.as_deref().filter(|_| wants_seed) {
+        let needs_seed = with_handshake_timeout(send_identity(&mut channel, spec)).await?;
+        if let Some(seed) = spec.seed.as_deref().filter(|_| needs_seed) {
             self.add_seed(seed).await?;
         }
-        for disk in &order.disks {
+        for disk in &spec.disks {
             self.add_disk(disk).await?;
         }
-        for nic in &order.nics {
+        for nic in &spec.nics {
             self.add_nic(nic).await?;
         }
-        if wants_seed {
-            // Now there is all that cloud-init reads.
-            in_time(say_so(&mut way)).await?;
+        if needs_seed {
+            // All devices that cloud-init reads are now attached.
+            with_handshake_timeout(signal_devices_ready(&mut channel)).await?;
         }
-        Ok(self.folder().set_apart(false)?)
+        Ok(self.dir().set_quarantined(false)?)
     }
 }
 
-/// What a guest answers while it begins.
-async fn in_time<T>(answer: impl Future<Output = io::Result<T>>) -> Result<T, HypervisorError> {
-    timeout(TOLD_WITHIN, answer).await.ok().and_then(Result::ok).ok_or(HypervisorError::Unborn)
+/// Runs one step of the clone handshake with a timeout.
+async fn with_handshake_timeout<T>(step: impl Future<Output = io::Result<T>>) -> Result<T, HypervisorError> {
+    timeout(HANDSHAKE_TIMEOUT, step).await.ok().and_then(Result::ok).ok_or(HypervisorError::CloneInitFailed)
 }
 
-async fn say_so(way: &mut Wire) -> io::Result<()> {
-    way.send(b"\n", None).await?;
-    way.next().await.map(drop)
+async fn signal_devices_ready(channel: &mut LineSocket) -> io::Result<()> {
+    channel.send(b"\n", None).await?;
+    channel.read_line().await.map(drop)
 }
 
-/// Tells a guest who it is. Returns whether it wants to read more from a disk.
-async fn tell(way: &mut Wire, order: &GuestSpec) -> io::Result<bool> {
+/// Sends a clone its identity. Returns whether it needs a cloud-init seed disk.
+async fn send_identity(channel: &mut LineSocket, spec: &GuestSpec) -> io::Result<bool> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let time = message(i64::try_from(now.as_secs()).unwrap_or_default(), now.subsec_nanos().into());
-    let name = format!("{} {}\n", order.name, order.id.simple());
-    way.send(&[&time[..], name.as_bytes()].concat(), None).await?;
-    let mut said = way.next().await?;
-    if said == WANTS_KEY {
-        let key = KeyPair::new(&rand::random(), &format!("root@{}", order.name));
+    let name = format!("{} {}\n", spec.name, spec.id.simple());
+    channel.send(&[&time[..], name.as_bytes()].concat(), None).await?;
+    let mut reply = channel.read_line().await?;
+    if reply == KEY_REQUEST {
+        let key = KeyPair::new(&rand::random(), &format!("root@{}", spec.name));
         let KeyPair { public, private } = key.ok_or(io::ErrorKind::InvalidData)?;
         let lines = format!("{public}\n{}\n", private.replace('\n', "\\n"));
-        way.send(lines.as_bytes(), None).await?;
-        said = way.next().await?;
+        channel.send(lines.as_bytes(), None).await?;
+        reply = channel.read_line().await?;
     }
-    Ok(said == WANTS_SEED)
+    Ok(reply == READY_FOR_SEED)
 }

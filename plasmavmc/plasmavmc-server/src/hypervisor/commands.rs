@@ -1,4 +1,5 @@
-//! QMP commands that add devices, with the same JSON as on the command line, and queries of disks and migrations.
+//! QMP commands that add devices, with the same JSON as on the command line, and queries of disks and
+//! migrations.
 
 use qapi_spec::Empty;
 use serde::{Deserialize, Serialize};
@@ -8,52 +9,52 @@ use super::wire::commands;
 
 commands! {
     AddNode: "blockdev-add" => Empty,
-    AddLink: "netdev_add" => Empty,
+    AddNetdev: "netdev_add" => Empty,
     AddDevice: "device_add" => Empty,
     AddObject: "object-add" => Empty,
     Reopen: "blockdev-reopen" => Empty,
-    Nodes: "query-named-block-nodes" => Vec<Node>,
-    Migration: "query-migrate" => Progress,
+    QueryBlockNodes: "query-named-block-nodes" => Vec<BlockNode>,
+    QueryMigration: "query-migrate" => Progress,
 }
 
-/// Adds the data of a disk.
+/// Adds a block node.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct AddNode(pub(super) Value);
 
-/// Adds what is behind a network interface.
+/// Adds a network backend.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(super) struct AddLink(pub(super) Value);
+pub(super) struct AddNetdev(pub(super) Value);
 
 /// Adds a device that the guest sees.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct AddDevice(pub(super) Value);
 
-/// Adds something that is no device.
+/// Adds a QOM object.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct AddObject(pub(super) Value);
 
-/// Makes the data of a disk what is said here.
+/// Reopens a block node with new options.
 #[derive(Debug, Serialize)]
 pub(super) struct Reopen {
     options: [Value; 1],
 }
 
-/// Asks for the data of all disks.
+/// Lists all named block nodes.
 #[derive(Debug, Serialize)]
-pub(super) struct Nodes {
-    /// Without what is below them.
+pub(super) struct QueryBlockNodes {
+    /// Omit nested backing images.
     flat: bool,
 }
 
-/// Asks how far it is to write down what the devices of a guest are.
+/// Queries the progress of saving a guest's device state.
 #[derive(Debug, Serialize)]
-pub(super) struct Migration {}
+pub(super) struct QueryMigration {}
 
-/// How far that is.
+/// The result of `query-migrate`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Progress {
     #[serde(default)]
@@ -62,9 +63,9 @@ pub(super) struct Progress {
     error: String,
 }
 
-/// The data of a disk.
+/// A QEMU block node.
 #[derive(Debug, Deserialize)]
-pub(super) struct Node {
+pub(super) struct BlockNode {
     #[serde(rename = "node-name", default)]
     pub(super) name: String,
     image: Image,
@@ -84,20 +85,20 @@ struct Snapshot {
 }
 
 impl Reopen {
-    pub(super) fn as_said(node: Value) -> Self {
+    pub(super) fn with_options(node: Value) -> Self {
         Self { options: [node] }
     }
 }
 
-impl Migration {
-    pub(super) fn look() -> Self {
+impl QueryMigration {
+    pub(super) fn new() -> Self {
         Self {}
     }
 }
 
 impl Progress {
-    /// What has become of it, if it has ended.
-    pub(super) fn end(self) -> Option<Result<(), String>> {
+    /// Returns the migration's result, or `None` while it is in progress.
+    pub(super) fn outcome(self) -> Option<Result<(), String>> {
         match self.status.as_str() {
             "completed" => Some(Ok(())),
             "failed" | "cancelled" => Some(Err(self.error)),
@@ -106,14 +107,14 @@ impl Progress {
     }
 }
 
-impl Nodes {
+impl QueryBlockNodes {
     pub(super) fn all() -> Self {
         Self { flat: true }
     }
 }
 
-impl Node {
-    /// How large the disk is.
+impl BlockNode {
+    /// The disk's virtual size.
     pub(super) fn bytes(&self) -> u64 {
         self.image.bytes
     }

@@ -1,7 +1,8 @@
 //! The serial console of a guest.
 //!
-//! What the guest writes, its process puts into a file, whoever is there to read. Everybody reads that file, so nobody takes anything from others. All
-//! who type share one connection. QEMU would hold the guest up if that were open and nobody read it, so there is none while nobody types.
+//! QEMU writes all output to a log file, which any number of readers follow independently. Writers share one
+//! socket connection. It is closed when idle, because an open connection that is not drained would stall the
+//! guest.
 
 use std::{
     io,
@@ -26,144 +27,150 @@ use tokio::{
 };
 
 use super::{
-    folder::{CONSOLE, Folder},
+    folder::{CONSOLE, GuestDir},
     protocol::LOG,
 };
 
-/// Told at once.
-const PIECE_BYTES: usize = 32 << 10;
-/// Between two looks for something new.
-const LOOK_EVERY: Duration = Duration::from_millis(30);
-/// The connection stays for so long after somebody has typed. What the guest has not taken by then is lost.
-const TYPES_ON_WITHIN: Duration = Duration::from_secs(5);
-/// What was typed and is on its way.
-const TYPED_MAX: usize = 16;
+/// The maximum size of one output chunk.
+const CHUNK_BYTES: usize = 32 << 10;
+/// How often a following reader checks for new output.
+const POLL_INTERVAL: Duration = Duration::from_millis(30);
+/// The input connection closes after this long without progress. Input that the guest has not read by then is
+/// lost.
+const INPUT_IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+const INPUT_QUEUE_MAX: usize = 16;
 
-/// The serial console of a guest. Clones are of the same.
+/// The serial console of a guest. Clones share the input connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Console {
-    folder: Arc<Folder>,
-    keyboard: Arc<Mutex<Keyboard>>,
+    dir: Arc<GuestDir>,
+    input: Arc<Mutex<InputConnection>>,
 }
 
-/// The connection of those who type.
+/// The connection shared by all writers.
 #[derive(Debug, Default)]
-struct Keyboard {
-    /// `None`: nobody types.
-    typed: Option<mpsc::Sender<Bytes>>,
+struct InputConnection {
+    /// `None` while disconnected.
+    sender: Option<mpsc::Sender<Bytes>>,
     task: JoinSet<()>,
 }
 
 impl Console {
-    pub(super) fn new(folder: Arc<Folder>) -> Self {
-        Self { folder, keyboard: Arc::default() }
+    pub(super) fn new(dir: Arc<GuestDir>) -> Self {
+        Self { dir, input: Arc::default() }
     }
 
-    /// What the guest has written, from so many bytes before the end on; 0: from the beginning, as far as that is kept. With `follows`, it goes on
-    /// with what the guest writes, until that is forgotten.
+    /// Streams the last `last_bytes` of output, or all retained output if that is 0. With `follows`, the
+    /// stream continues until the guest is removed.
     pub(crate) fn read(
         &self,
         last_bytes: u64,
         follows: bool,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        let begin = Place::Before { folder: Arc::clone(&self.folder), last_bytes };
-        stream::try_unfold(begin, move |place: Place| place.next(follows))
+        let start = LogCursor::Unopened { dir: Arc::clone(&self.dir), last_bytes };
+        stream::try_unfold(start, move |cursor: LogCursor| cursor.next(follows))
     }
 
-    /// Types something. It may take the guest its time to read that.
-    pub(crate) async fn type_in(&self, data: &[u8]) -> io::Result<()> {
-        let mut keyboard = self.keyboard.lock().await;
-        if keyboard.typed.is_none() {
-            let stream = self.folder.connect(CONSOLE).await?;
-            let (typed, received) = mpsc::channel(TYPED_MAX);
+    /// Queues input, which the guest may read later.
+    pub(crate) async fn write_input(&self, data: &[u8]) -> io::Result<()> {
+        let mut input = self.input.lock().await;
+        if input.sender.is_none() {
+            let stream = self.dir.connect(CONSOLE).await?;
+            let (sender, receiver) = mpsc::channel(INPUT_QUEUE_MAX);
             let mut task = JoinSet::new();
-            task.spawn(pass_on(stream, received, Arc::downgrade(&self.keyboard)));
-            (keyboard.typed, keyboard.task) = (Some(typed), task);
+            task.spawn(forward_input(stream, receiver, Arc::downgrade(&self.input)));
+            input.sender = Some(sender);
+            input.task = task;
         }
-        let sent = match &keyboard.typed {
-            Some(typed) => typed.send(Bytes::copy_from_slice(data)).await.is_ok(),
+        let sent = match &input.sender {
+            Some(sender) => sender.send(Bytes::copy_from_slice(data)).await.is_ok(),
             None => false,
         };
         if !sent {
-            keyboard.typed = None;
+            input.sender = None;
             return Err(io::ErrorKind::BrokenPipe.into());
         }
         Ok(())
     }
 }
 
-/// Gives the guest what is typed, until nobody types any more. What the guest says meanwhile is in its log as well.
-async fn pass_on(stream: UnixStream, mut typed: mpsc::Receiver<Bytes>, keyboard: Weak<Mutex<Keyboard>>) {
-    let (mut said, mut heard) = stream.into_split();
-    let typing = async {
+/// Forwards input to the guest until the connection is idle. Output is discarded, because it is also in the
+/// log.
+async fn forward_input(
+    stream: UnixStream,
+    mut receiver: mpsc::Receiver<Bytes>,
+    input: Weak<Mutex<InputConnection>>,
+) {
+    let (mut reader, mut writer) = stream.into_split();
+    let forward = async {
         loop {
-            match timeout(TYPES_ON_WITHIN, typed.recv()).await {
+            match timeout(INPUT_IDLE_TIMEOUT, receiver.recv()).await {
                 Ok(Some(mut data)) => {
-                    // It may take its time, as long as it reads anything.
+                    // A slow guest is tolerated as long as it makes progress.
                     while !data.is_empty() {
-                        let taken = timeout(TYPES_ON_WITHIN, heard.write_buf(&mut data)).await;
-                        if !matches!(taken, Ok(Ok(_bytes))) {
+                        let result = timeout(INPUT_IDLE_TIMEOUT, writer.write_buf(&mut data)).await;
+                        if !matches!(result, Ok(Ok(_bytes))) {
                             return;
                         }
                     }
                 }
                 Ok(None) => return,
-                Err(_quiet) => {
-                    let Some(keyboard) = keyboard.upgrade() else { return };
-                    // Whoever has it is about to type.
-                    if let Ok(mut keyboard) = keyboard.try_lock()
-                        && typed.is_empty()
+                Err(_idle) => {
+                    let Some(input) = input.upgrade() else { return };
+                    // A task that holds the lock is about to send input.
+                    if let Ok(mut input) = input.try_lock()
+                        && receiver.is_empty()
                     {
-                        keyboard.typed = None;
+                        input.sender = None;
                         return;
                     }
                 }
             }
         }
     };
-    let mut nowhere = sink();
+    let mut discard = sink();
     tokio::select! {
-        () = typing => {}
-        _ = copy(&mut said, &mut nowhere) => {}
+        () = forward => {}
+        _ = copy(&mut reader, &mut discard) => {}
     }
 }
 
-/// Where somebody is who reads.
-enum Place {
-    Before { folder: Arc<Folder>, last_bytes: u64 },
-    At(File),
+/// A reader's position in the log.
+enum LogCursor {
+    Unopened { dir: Arc<GuestDir>, last_bytes: u64 },
+    Open(File),
 }
 
-impl Place {
+impl LogCursor {
     async fn next(self, follows: bool) -> io::Result<Option<(Bytes, Self)>> {
         let mut log = match self {
-            Self::Before { folder, last_bytes } => File::from_std(open(&folder, last_bytes)?),
-            Self::At(log) => log,
+            Self::Unopened { dir, last_bytes } => File::from_std(open(&dir, last_bytes)?),
+            Self::Open(log) => log,
         };
         loop {
-            let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-            if log.read_buf(&mut piece).await? > 0 {
-                return Ok(Some((piece.freeze(), Self::At(log))));
+            let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+            if log.read_buf(&mut chunk).await? > 0 {
+                return Ok(Some((chunk.freeze(), Self::Open(log))));
             }
             if !follows || log.metadata().await?.nlink() == 0 {
                 return Ok(None);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-/// Opens the log where somebody wants to begin, or behind what is not kept any more.
-fn open(folder: &Folder, last_bytes: u64) -> io::Result<std::fs::File> {
-    let log = std::fs::File::open(folder.file(LOG))?;
+/// Opens the log at the requested position, or after its trimmed part if that is later.
+fn open(dir: &GuestDir, last_bytes: u64) -> io::Result<std::fs::File> {
+    let log = std::fs::File::open(dir.file(LOG))?;
     let bytes = log.metadata()?.len();
-    let begin = if last_bytes == 0 { 0 } else { bytes.saturating_sub(last_bytes) };
-    let sought = seek(&log, SeekFrom::Data(begin));
-    if sought == Err(Errno::NXIO) {
-        // There is nothing behind that yet.
+    let start = if last_bytes == 0 { 0 } else { bytes.saturating_sub(last_bytes) };
+    let result = seek(&log, SeekFrom::Data(start));
+    if result == Err(Errno::NXIO) {
+        // There is no data past this offset yet.
         seek(&log, SeekFrom::End(0))?;
     } else {
-        sought?;
+        result?;
     }
     Ok(log)
 }
@@ -177,64 +184,64 @@ mod tests {
 
     use super::*;
 
-    fn console() -> (TempDir, Arc<Folder>, Console) {
-        let place = TempDir::new().unwrap();
-        let folder = Arc::new(Folder::make(place.path().join("guest")).unwrap());
-        (place, Arc::clone(&folder), Console::new(folder))
+    fn console() -> (TempDir, Arc<GuestDir>, Console) {
+        let temp_dir = TempDir::new().unwrap();
+        let dir = Arc::new(GuestDir::create(temp_dir.path().join("guest")).unwrap());
+        (temp_dir, Arc::clone(&dir), Console::new(dir))
     }
 
     async fn text(console: &Console, last_bytes: u64) -> Vec<u8> {
-        let pieces: Vec<Bytes> = console.read(last_bytes, false).try_collect().await.unwrap();
-        pieces.concat()
+        let chunks: Vec<Bytes> = console.read(last_bytes, false).try_collect().await.unwrap();
+        chunks.concat()
     }
 
     #[tokio::test]
-    async fn log_is_read_from_where_somebody_wants_to_begin() {
-        let (_place, folder, console) = console();
-        fs::write(folder.file(LOG), "one two").unwrap();
+    async fn read_starts_at_requested_offset() {
+        let (_temp_dir, dir, console) = console();
+        fs::write(dir.file(LOG), "one two").unwrap();
         assert_eq!(
             (text(&console, 0).await, text(&console, 3).await),
             (b"one two".to_vec(), b"two".to_vec())
         );
-        // A long one has lost its beginning.
-        let log = fs::File::create(folder.file(LOG)).unwrap();
+        // A trimmed log starts with a hole.
+        let log = fs::File::create(dir.file(LOG)).unwrap();
         log.write_all_at(b"the end", 1 << 20).unwrap();
         assert_eq!(text(&console, 0).await, b"the end");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn reader_follows_until_the_guest_is_forgotten() {
-        let (_place, folder, console) = console();
-        fs::write(folder.file(LOG), "").unwrap();
-        let mut written = pin!(console.read(0, true));
-        fs::write(folder.file(LOG), "boot").unwrap();
-        assert_eq!(written.next().await.unwrap().unwrap(), "boot");
-        fs::remove_file(folder.file(LOG)).unwrap();
-        assert!(written.next().await.is_none());
+    async fn reader_follows_until_log_is_deleted() {
+        let (_temp_dir, dir, console) = console();
+        fs::write(dir.file(LOG), "").unwrap();
+        let mut output = pin!(console.read(0, true));
+        fs::write(dir.file(LOG), "boot").unwrap();
+        assert_eq!(output.next().await.unwrap().unwrap(), "boot");
+        fs::remove_file(dir.file(LOG)).unwrap();
+        assert!(output.next().await.is_none());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn guest_that_reads_nothing_keeps_nobody_waiting() {
-        let (_place, folder, console) = console();
-        let _socket = folder.listen(CONSOLE).unwrap();
+    async fn input_times_out_if_guest_does_not_read() {
+        let (_temp_dir, dir, console) = console();
+        let _socket = dir.listen(CONSOLE).unwrap();
         let text = vec![b'a'; 1 << 20];
-        let typed = async { while console.type_in(&text).await.is_ok() {} };
-        timeout(TYPES_ON_WITHIN * 10, typed).await.unwrap();
+        let writes = async { while console.write_input(&text).await.is_ok() {} };
+        timeout(INPUT_IDLE_TIMEOUT * 10, writes).await.unwrap();
     }
 
     #[tokio::test(start_paused = true)]
-    async fn connection_ends_when_nobody_types_any_more() {
-        let (_place, folder, console) = console();
-        console.type_in(b"a").await.unwrap_err();
-        let socket = folder.listen(CONSOLE).unwrap();
+    async fn idle_input_connection_is_closed() {
+        let (_temp_dir, dir, console) = console();
+        console.write_input(b"a").await.unwrap_err();
+        let socket = dir.listen(CONSOLE).unwrap();
         socket.set_nonblocking(true).unwrap();
         let socket = tokio::net::UnixListener::from_std(socket).unwrap();
         for word in ["one", "two"] {
-            console.type_in(word.as_bytes()).await.unwrap();
+            console.write_input(word.as_bytes()).await.unwrap();
             let (mut guest, _) = socket.accept().await.unwrap();
-            let mut heard = String::new();
-            guest.read_to_string(&mut heard).await.unwrap();
-            assert_eq!(heard, word);
+            let mut received_text = String::new();
+            guest.read_to_string(&mut received_text).await.unwrap();
+            assert_eq!(received_text, word);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Guests for tests.
+//! Guest specs for tests.
 
 use std::path::PathBuf;
 
@@ -6,8 +6,8 @@ use uuid::Uuid;
 
 use super::guest_spec::{Boot, Disk, Format, GuestSpec, Nic};
 
-/// One that boots from a disk, and has none.
-pub(super) fn order() -> GuestSpec {
+/// Returns a spec that boots from disk but has no disks.
+pub(super) fn guest_spec() -> GuestSpec {
     GuestSpec {
         id: Uuid::now_v7(),
         epoch: 3,

@@ -1,7 +1,8 @@
-//! Copies of disks whose guests run elsewhere: the machine of the guest writes to the file here, by QEMU's storage daemon.
+//! Exports this node's replicas over NBD with qemu-storage-daemon, so that a guest's node can write to them.
 //!
-//! Each copy has a daemon of its own, started as a guest is: with a guard, as a user that owns nothing, with open files. Who has its key gets in; a new
-//! daemon has a new key, and the one before has ended by then. So nobody writes to a copy who has lost that right.
+//! Each replica has its own daemon, started like a guest: under a guard, as an unprivileged user, with
+//! inherited descriptors. Access requires a pre-shared key. A new daemon gets a new key and starts only after
+//! the previous one has exited, which fences former writers.
 
 use std::{
     fs::{self, File},
@@ -17,82 +18,86 @@ use tokio::task::spawn_blocking;
 use uuid::Uuid;
 
 use super::{
-    Hypervisor, Parts,
+    Hypervisor, HypervisorInner,
     error::HypervisorError,
-    folder::{Folder, key_folder},
+    folder::{GuestDir, create_key_dir},
     guest_spec::Disk,
-    limits::Share,
-    parts::EXPORT,
+    limits::ProcessLimits,
+    parts::NBD_EXPORT_NAME,
     protocol::GuardConfig,
 };
-use crate::images::tools::{GROUP, lend};
+use crate::images::tools::{GROUP, grant_tool_access};
 
 const DAEMON: &str = "qemu-storage-daemon";
-/// What a daemon takes at most.
-const SHARE: Share = Share { memory_mib: 512, cpus: 1 };
-/// Below the users of guests, nobody else has these. No two daemons have the same port.
+/// The resource limits of each daemon.
+const DAEMON_LIMITS: ProcessLimits = ProcessLimits { memory_mib: 512, cpus: 1 };
+/// The start of an unused UID range below the guests'. A daemon's UID is this plus its port, and therefore
+/// unique.
 const FIRST_USER: u32 = 1_899_001_000;
 
 impl Hypervisor {
-    /// Lets whoever has this key write to a disk, and nobody else any more. Returns at which port.
+    /// Exports a disk under `key`, replacing any previous export. Returns the port.
     pub(crate) async fn export(&self, disk: &Disk, key: &str) -> Result<u16, HypervisorError> {
-        self.end_export(disk.id).await?;
-        let (parts, folder) = (Arc::clone(&self.0), Folder::make(self.export_place(disk.id))?);
-        let (id, path, key) = (disk.id, disk.path.clone(), key.to_owned());
-        spawn_blocking(move || parts.export(&folder, id, path, &key)).await.map_err(io::Error::from)?
+        self.stop_export(disk.id).await?;
+        let inner = Arc::clone(&self.0);
+        let dir = GuestDir::create(self.export_path(disk.id))?;
+        let id = disk.id;
+        let path = disk.path.clone();
+        let key = key.to_owned();
+        spawn_blocking(move || inner.export(&dir, id, path, &key)).await.map_err(io::Error::from)?
     }
 
-    /// Ends whoever writes to a disk for another machine. On return, nobody does.
-    pub(crate) async fn end_export(&self, disk: Uuid) -> io::Result<()> {
-        match Folder::find(self.export_place(disk))? {
-            Some(folder) => {
-                folder.clear().await?;
-                self.0.limits.lift(disk);
-                fs::remove_dir_all(folder.path())
+    /// Stops a disk's export. On return, no other node can write to the disk.
+    pub(crate) async fn stop_export(&self, disk: Uuid) -> io::Result<()> {
+        match GuestDir::open(self.export_path(disk))? {
+            Some(dir) => {
+                dir.kill_processes().await?;
+                self.0.limits.remove(disk);
+                fs::remove_dir_all(dir.path())
             }
             None => Ok(()),
         }
     }
 
-    fn export_place(&self, disk: Uuid) -> PathBuf {
-        self.0.exports.join(disk.to_string())
+    fn export_path(&self, disk: Uuid) -> PathBuf {
+        self.0.exports_dir.join(disk.to_string())
     }
 }
 
-impl Parts {
-    fn export(&self, folder: &Folder, id: Uuid, path: PathBuf, key: &str) -> Result<u16, HypervisorError> {
+impl HypervisorInner {
+    fn export(&self, dir: &GuestDir, id: Uuid, path: PathBuf, key: &str) -> Result<u16, HypervisorError> {
         let open = || -> io::Result<File> {
             let file = File::options().read(true).write(true).open(&path)?;
-            lend(&file)?;
+            grant_tool_access(&file)?;
             Ok(file)
         };
         let file = open().map_err(|error| HypervisorError::File(path.clone(), error))?;
         let listener = listen()?;
         let port = listener.local_addr()?.port();
-        let files = [OwnedFd::from(file), key_folder(folder.path(), key)?, OwnedFd::from(listener)];
-        let numbers = files.each_ref().map(|file| file.as_raw_fd());
+        let files = [OwnedFd::from(file), create_key_dir(dir.path(), key)?, OwnedFd::from(listener)];
+        let fds = files.each_ref().map(|file| file.as_raw_fd());
         let config = GuardConfig {
             program: DAEMON.into(),
-            arguments: arguments(numbers),
-            files: numbers.to_vec(),
+            arguments: arguments(fds),
+            files: fds.to_vec(),
             user: FIRST_USER + u32::from(port),
             group: Some(GROUP),
             lease: None,
         };
-        // It goes on without this process, as guests do.
-        let settle = |guard| self.limits.set(id, guard, SHARE);
-        self.guard.start(folder, id, (&config, files.into()), settle)?;
+        // Like a guest, the daemon outlives this process.
+        let apply_limits = |guard| self.limits.set(id, guard, DAEMON_LIMITS);
+        self.guard.start(dir, id, (&config, files.into()), apply_limits)?;
         Ok(port)
     }
 }
 
-/// At any port that is free, for IPv4 as well where the machine has that.
+/// Binds a free port on all addresses, falling back to IPv4 if the node lacks IPv6.
 fn listen() -> io::Result<TcpListener> {
     let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
     TcpListener::bind(any).or_else(|_no_ipv6| TcpListener::bind("0.0.0.0:0"))
 }
 
-/// What the daemon is started with. It opens files by the names that Linux has for open ones.
+/// Returns the daemon's arguments. It opens inherited descriptors through `/proc/self/fd`.
 fn arguments([file, key, listener]: [RawFd; 3]) -> Vec<String> {
     let layer = json!({ "driver": "file", "filename": format!("/proc/self/fd/{file}"), "discard": "unmap" });
     let disk = json!({
@@ -100,7 +105,7 @@ fn arguments([file, key, listener]: [RawFd; 3]) -> Vec<String> {
     });
     let key = format!("tls-creds-psk,id=key,endpoint=server,dir=/proc/self/fd/{key}");
     let server = format!("addr.type=fd,addr.str={listener},tls-creds=key");
-    let export = format!("nbd,id=export,node-name=disk,name={EXPORT},writable=on");
+    let export = format!("nbd,id=export,node-name=disk,name={NBD_EXPORT_NAME},writable=on");
     let pairs =
         [("--object", key), ("--blockdev", disk.to_string()), ("--nbd-server", server), ("--export", export)];
     pairs.into_iter().flat_map(|(option, value)| [option.to_owned(), value]).collect()

@@ -1,4 +1,4 @@
-//! Opens what a guest has: its own process may open nothing by a name.
+//! Opens a guest's files on its behalf, because its process cannot open paths itself.
 
 use std::{
     fs::{self, File, Permissions},
@@ -14,26 +14,26 @@ use nix::{errno::Errno, libc, net::if_::if_nametoindex};
 use rustix::fs::OpenOptionsExt as _;
 
 use super::{
-    arguments::{Files, Shared},
+    arguments::{Files, SharedMemory},
     error::HypervisorError,
-    folder::{AGENT, CLONE, CONSOLE, Folder, MONITOR},
+    folder::{AGENT, CLONE, CONSOLE, GuestDir, MONITOR},
     guest_spec::{Boot, Disk, GuestSpec},
     memory::Memory,
     protocol::LOG,
 };
 
-const TAPS: &str = "/dev/net/tun";
+const TUN_DEVICE: &str = "/dev/net/tun";
 
-/// Files that are open for a guest.
+/// Owns the descriptors that a guest will inherit.
 #[derive(Debug, Default)]
-pub(super) struct Open(pub(super) Vec<OwnedFd>);
+pub(super) struct OpenFiles(pub(super) Vec<OwnedFd>);
 
-/// `struct ifreq`, as far as it is needed here.
+/// The parts of `struct ifreq` that `TUNSETIFF` uses.
 #[repr(C)]
-struct Request {
+struct IfReq {
     name: [u8; libc::IFNAMSIZ],
     flags: u16,
-    others: [u8; 22],
+    padding: [u8; 22],
 }
 
 /// Opens the file of a disk.
@@ -48,20 +48,20 @@ pub(super) fn disk(path: &Path, is_read_only: bool) -> Result<OwnedFd, Hyperviso
 pub(super) fn volume(disk: &Disk, is_direct: bool) -> Result<OwnedFd, HypervisorError> {
     let mut options = File::options();
     options.read(true).write(!disk.is_read_only);
-    if is_direct && disk.is_written() {
+    if is_direct && disk.is_writable_volume() {
         options.custom_flags(libc::O_DIRECT);
     }
     let file = options.open(&disk.path).map_err(|error| HypervisorError::File(disk.path.clone(), error))?;
     Ok(file.into())
 }
 
-/// Opens a device of PrismNET's: what is written there, the guest has sent. Packets may be larger than the network takes, and their checksums may be
-/// missing; whoever sends them on does the rest. A migrating guest gets a new one, which PrismNET adopts when the port moves.
+/// Opens a PrismNET TAP device with virtio-net headers, so that segmentation and checksums can be offloaded.
+/// An incoming guest creates a new device, which PrismNET adopts when the port moves.
 pub(super) fn tap(device: &str, is_new: bool) -> Result<OwnedFd, HypervisorError> {
     open_tap(device, is_new).map_err(|error| HypervisorError::File(device.into(), error))
 }
 
-/// Opens the device by which the kernel serves the queues of one network interface.
+/// Opens a vhost-net descriptor for one network interface.
 pub(super) fn vhost() -> Result<OwnedFd, HypervisorError> {
     disk(Path::new("/dev/vhost-net"), false)
 }
@@ -72,78 +72,81 @@ pub(super) fn has_direct_io(path: &Path) -> bool {
 }
 
 fn open_tap(device: &str, is_new: bool) -> io::Result<OwnedFd> {
-    // If there is none, the kernel makes one.
+    // `TUNSETIFF` would create a missing device, so check first that an expected one exists.
     let exclusive = if is_new { libc::IFF_TUN_EXCL } else { if_nametoindex(device).map(|_index| 0)? };
-    let tap = File::options().read(true).write(true).open(TAPS)?;
+    let tap = File::options().read(true).write(true).open(TUN_DEVICE)?;
     let flags = u16::try_from(libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_VNET_HDR | exclusive);
     let mut request =
-        Request { name: [0; libc::IFNAMSIZ], flags: flags.map_err(io::Error::other)?, others: [0; 22] };
-    // The last byte stays 0.
-    let place = request.name.get_mut(..device.len()).filter(|place| place.len() < libc::IFNAMSIZ);
-    place.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(device.as_bytes());
-    // SAFETY: the kernel reads and writes a `struct ifreq`, which is as long as the request, and nothing behind it.
+        IfReq { name: [0; libc::IFNAMSIZ], flags: flags.map_err(io::Error::other)?, padding: [0; 22] };
+    // Leave space for the terminating NUL.
+    let name_buffer =
+        request.name.get_mut(..device.len()).filter(|name_buffer| name_buffer.len() < libc::IFNAMSIZ);
+    name_buffer.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(device.as_bytes());
+    // SAFETY: the kernel accesses only a `struct ifreq`, and `request` has that size.
     Errno::result(unsafe { libc::ioctl(tap.as_raw_fd(), libc::TUNSETIFF, &raw mut request) })?;
     Ok(tap.into())
 }
 
-impl Open {
-    /// Opens all that a guest is started with.
-    pub(super) fn all(folder: &Folder, order: &GuestSpec) -> Result<(Self, Files), HypervisorError> {
-        let mut open = Self::default();
+impl OpenFiles {
+    /// Opens all files that a guest needs at startup.
+    pub(super) fn for_guest(dir: &GuestDir, spec: &GuestSpec) -> Result<(Self, Files), HypervisorError> {
+        let mut descriptors = Self::default();
         let mut files = Files {
-            monitor: open.add(folder.listen(MONITOR)?),
-            console: open.add(folder.listen(CONSOLE)?),
-            agent: open.add(folder.listen(AGENT)?),
-            log: open.add(log(folder)?),
-            cdrom: order
+            monitor: descriptors.add(dir.listen(MONITOR)?),
+            console: descriptors.add(dir.listen(CONSOLE)?),
+            agent: descriptors.add(dir.listen(AGENT)?),
+            log: descriptors.add(log(dir)?),
+            cdrom: spec
                 .cdrom
                 .as_ref()
                 .map(|(_, path)| disk(path, true))
                 .transpose()?
-                .map(|file| open.add(file)),
-            has_direct_io: order.hardware.is_some()
-                && order.disks.iter().all(|disk| has_direct_io(&disk.path)),
+                .map(|file| descriptors.add(file)),
+            has_direct_io: spec.hardware.is_some() && spec.disks.iter().all(|disk| has_direct_io(&disk.path)),
             ..Files::default()
         };
-        if let Boot::Kernel { kernel, initrd, .. } = &order.boot {
-            files.kernel = Some(open.add(program(kernel)?));
-            files.initrd = initrd.as_deref().map(program).transpose()?.map(|initrd| open.add(initrd));
+        if let Boot::Kernel { kernel, initrd, .. } = &spec.boot {
+            files.kernel = Some(descriptors.add(boot_file(kernel)?));
+            files.initrd =
+                initrd.as_deref().map(boot_file).transpose()?.map(|initrd| descriptors.add(initrd));
         }
-        for ordered in &order.disks {
-            let own = open.add(volume(ordered, files.has_direct_io)?);
-            let base = ordered.base.as_ref().map(|(path, _)| disk(path, true)).transpose()?;
-            files.disks.push((own, base.map(|base| open.add(base))));
+        for disk_spec in &spec.disks {
+            let volume_fd = descriptors.add(volume(disk_spec, files.has_direct_io)?);
+            let base = disk_spec.base.as_ref().map(|(path, _)| disk(path, true)).transpose()?;
+            files.disks.push((volume_fd, base.map(|base| descriptors.add(base))));
         }
-        for nic in &order.nics {
-            files.nics.push(open.add(tap(&nic.device, order.migration.is_some())?));
+        for nic in &spec.nics {
+            files.nics.push(descriptors.add(tap(&nic.device, spec.migration.is_some())?));
         }
-        if let Some(data) = &order.seed {
-            files.seed = Some(open.add(seed(folder, data)?));
+        if let Some(data) = &spec.seed {
+            files.seed = Some(descriptors.add(seed(dir, data)?));
         }
-        Ok((open, files))
+        Ok((descriptors, files))
     }
 
-    /// Opens what a guest needs whose memory is a file.
-    pub(super) fn share(&mut self, folder: &Folder, memory: Memory) -> io::Result<Shared> {
-        let (clone, is_given) = (self.add(folder.listen(CLONE)?), memory.is_given);
-        Ok(Shared { memory: self.add(memory.file), clone, is_given })
+    /// Adds the memory file and identity socket of a template or clone.
+    pub(super) fn add_shared_memory(&mut self, dir: &GuestDir, memory: Memory) -> io::Result<SharedMemory> {
+        let clone = self.add(dir.listen(CLONE)?);
+        let is_template = memory.is_template;
+        Ok(SharedMemory { memory: self.add(memory.file), clone, is_template })
     }
 
     pub(super) fn add(&mut self, file: impl Into<OwnedFd>) -> RawFd {
         let file = file.into();
-        let number = file.as_raw_fd();
+        let fd = file.as_raw_fd();
         self.0.push(file);
-        number
+        fd
     }
 }
 
-/// What the guest writes to its console goes on behind what it has written before.
-fn log(folder: &Folder) -> io::Result<File> {
-    File::options().append(true).create(true).open(folder.file(LOG))
+/// Opens the console log for appending.
+fn log(dir: &GuestDir) -> io::Result<File> {
+    File::options().append(true).create(true).open(dir.file(LOG))
 }
 
-/// Opens a kernel, or what belongs to one. QEMU opens it once more, as the guest's user, who may read it but does not get to its folder.
-fn program(path: &Path) -> Result<OwnedFd, HypervisorError> {
+/// Opens a kernel or initrd and makes it world-readable, because QEMU reopens it as the guest's user. Its
+/// directory stays inaccessible.
+fn boot_file(path: &Path) -> Result<OwnedFd, HypervisorError> {
     let open = || -> io::Result<OwnedFd> {
         let file = File::open(path)?;
         let mode = file.metadata()?.permissions().mode();
@@ -155,9 +158,9 @@ fn program(path: &Path) -> Result<OwnedFd, HypervisorError> {
     open().map_err(|error| HypervisorError::File(path.to_owned(), error))
 }
 
-/// A disk with this data, of which no file is left when the guest has ended.
-pub(super) fn seed(folder: &Folder, data: &[u8]) -> io::Result<File> {
-    let path = folder.file("seed");
+/// Returns an unlinked file containing `data`, which disappears when the guest exits.
+pub(super) fn seed(dir: &GuestDir, data: &[u8]) -> io::Result<File> {
+    let path = dir.file("seed");
     fs::write(&path, data)?;
     let seed = File::open(&path);
     fs::remove_file(path)?;

@@ -1,7 +1,8 @@
-//! The folder of a guest, and the processes that live in it.
+//! A guest's runtime directory, and the processes that belong to it.
 //!
-//! Nobody but root gets there, not even the guest's own user: what its process needs, it gets open. Two locks say who lives: the kernel knows the
-//! process that has each, and takes it away when that ends, so there is no number of a process that could be another one's by now.
+//! Only root can access the directory; the guest's process inherits descriptors instead. The guard and the
+//! guest each hold a file lock. The kernel reports a lock's holder and releases the lock on exit, so there is
+//! no stored PID that could have been reused.
 
 use std::{
     fs::{self, DirBuilder, File, Permissions},
@@ -29,7 +30,7 @@ use tokio::{
 };
 
 use super::{
-    parts::WRITER,
+    parts::PSK_USERNAME,
     protocol::{ENDED, GUARD, GUEST, GuestExit, RELEASED},
     record::Record,
 };
@@ -38,42 +39,44 @@ use super::{
 pub(super) const MONITOR: &str = "qmp";
 pub(super) const CONSOLE: &str = "console";
 pub(super) const AGENT: &str = "agent";
-/// By this one, a clone is told who it is.
+/// The socket that gives a clone its identity.
 pub(super) const CLONE: &str = "clone";
-const ORDER: &str = "order.json";
-/// It is there as long as nobody may have the guest.
-const APART: &str = "apart";
+const RECORD_FILE: &str = "order.json";
+/// A marker that the guest must not be handed out yet.
+const QUARANTINED: &str = "apart";
 
-/// It is there while another node may have taken the guest over.
+/// A marker that another node may have taken over the guest.
 pub(super) const DEPARTING: &str = "departing";
-/// It is there while the guest's file systems may be frozen.
+/// A marker that the guest's file systems may be frozen.
 pub(super) const FROZEN: &str = "frozen";
 
-/// The folder of a guest.
+/// A guest's runtime directory.
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct GuestDir {
     path: PathBuf,
-    /// By this, sockets have short names: Linux takes no more than 108 bytes.
-    folder: File,
+    /// Used to address sockets through `/proc/self/fd`, because Linux limits socket paths to 108 bytes.
+    handle: File,
 }
 
-/// A folder into which only root looks.
-pub(super) fn private(path: &Path) -> io::Result<()> {
+/// Creates a directory that only its owner can access.
+pub(super) fn create_private_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 
-/// A folder with the key of a copy, open for the programs of QEMU: they read it whoever they are, and nobody else gets there.
-pub(super) fn key_folder(parent: &Path, key: &str) -> io::Result<OwnedFd> {
-    let (folder, file) = (parent.join("key"), parent.join("key/keys.psk"));
-    fs::create_dir_all(&folder)?;
-    fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
-    fs::write(&file, format!("{WRITER}:{key}\n"))?;
+/// Writes a replica's pre-shared key and opens its directory. QEMU can read the key through the descriptor as
+/// any user, while the private parent blocks access by path.
+pub(super) fn create_key_dir(parent: &Path, key: &str) -> io::Result<OwnedFd> {
+    let dir = parent.join("key");
+    let file = parent.join("key/keys.psk");
+    fs::create_dir_all(&dir)?;
+    fs::set_permissions(&dir, Permissions::from_mode(0o755))?;
+    fs::write(&file, format!("{PSK_USERNAME}:{key}\n"))?;
     fs::set_permissions(file, Permissions::from_mode(0o444))?;
-    File::open(folder).map(OwnedFd::from)
+    File::open(dir).map(OwnedFd::from)
 }
 
-/// What is in a file; `None`: there is none that makes sense.
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+/// Reads a JSON file. Returns `None` if it is missing or invalid.
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match fs::read(path) {
         Ok(data) => Ok(serde_json::from_slice(&data)
             .inspect_err(|error| tracing::warn!(file = %path.display(), %error, "ignoring an invalid file"))
@@ -83,24 +86,24 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     }
 }
 
-/// Replaces what is in a file, as a whole. It need not outlive a power cut: no guest does.
-pub(super) fn write(path: &Path, data: &impl Serialize) -> io::Result<()> {
-    let unfinished = path.with_extension("new");
-    fs::write(&unfinished, serde_json::to_vec(data)?)?;
-    fs::rename(unfinished, path)
+/// Replaces a JSON file atomically. It is not synced, because guests do not survive a power failure either.
+pub(super) fn write_json(path: &Path, data: &impl Serialize) -> io::Result<()> {
+    let temp_path = path.with_extension("new");
+    fs::write(&temp_path, serde_json::to_vec(data)?)?;
+    fs::rename(temp_path, path)
 }
 
-impl Folder {
-    /// The folder at a path, which is made if it is not there.
-    pub(super) fn make(path: PathBuf) -> io::Result<Self> {
-        private(&path)?;
-        Ok(Self { folder: File::open(&path)?, path })
+impl GuestDir {
+    /// Opens the directory, creating it if necessary.
+    pub(super) fn create(path: PathBuf) -> io::Result<Self> {
+        create_private_dir(&path)?;
+        Ok(Self { handle: File::open(&path)?, path })
     }
 
-    /// The folder at a path, if there is one.
-    pub(super) fn find(path: PathBuf) -> io::Result<Option<Self>> {
+    /// Opens the directory if it exists.
+    pub(super) fn open(path: PathBuf) -> io::Result<Option<Self>> {
         match File::open(&path) {
-            Ok(folder) => Ok(Some(Self { path, folder })),
+            Ok(handle) => Ok(Some(Self { path, handle })),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
@@ -115,10 +118,10 @@ impl Folder {
     }
 
     fn socket(&self, name: &str) -> PathBuf {
-        format!("/proc/self/fd/{}/{name}", self.folder.as_raw_fd()).into()
+        format!("/proc/self/fd/{}/{name}", self.handle.as_raw_fd()).into()
     }
 
-    /// A new socket of this name, in place of one that nobody listens at any more.
+    /// Binds a socket, replacing any stale one of the same name.
     pub(super) fn listen(&self, name: &str) -> io::Result<UnixListener> {
         self.remove(name)?;
         UnixListener::bind(self.socket(name))
@@ -136,16 +139,17 @@ impl Folder {
     }
 
     pub(super) fn record(&self) -> io::Result<Option<Record>> {
-        read(&self.file(ORDER))
+        read_json(&self.file(RECORD_FILE))
     }
 
     pub(super) fn write_record(&self, record: &Record) -> io::Result<()> {
-        write(&self.file(ORDER), record)
+        write_json(&self.file(RECORD_FILE), record)
     }
 
-    /// Notes whether the guest is one that nobody may have: it belongs to a template, or is a clone that has the secrets of others still.
-    pub(super) fn set_apart(&self, is_apart: bool) -> io::Result<()> {
-        self.set_mark(APART, is_apart)
+    /// Sets whether the guest must not be handed out: it is building a template, or is a clone that still has
+    /// the template's secrets.
+    pub(super) fn set_quarantined(&self, is_quarantined: bool) -> io::Result<()> {
+        self.set_mark(QUARANTINED, is_quarantined)
     }
 
     /// Creates or removes an empty file.
@@ -157,21 +161,21 @@ impl Folder {
         self.file(name).try_exists()
     }
 
-    pub(super) fn is_apart(&self) -> io::Result<bool> {
-        self.file(APART).try_exists()
+    pub(super) fn is_quarantined(&self) -> io::Result<bool> {
+        self.file(QUARANTINED).try_exists()
     }
 
-    /// How the last guest has ended, if its guard could say so.
-    pub(super) fn ending(&self) -> io::Result<Option<GuestExit>> {
-        read(&self.file(ENDED))
+    /// Returns why the last guest exited, if its guard recorded that.
+    pub(super) fn last_exit(&self) -> io::Result<Option<GuestExit>> {
+        read_json(&self.file(ENDED))
     }
 
-    pub(super) fn forget_ending(&self) -> io::Result<()> {
+    pub(super) fn clear_last_exit(&self) -> io::Result<()> {
         self.remove(ENDED)
     }
 
-    /// The guest may run whatever becomes of its machine's lease.
-    pub(super) fn release(&self) -> io::Result<()> {
+    /// Lets the guest run regardless of the node's lease.
+    pub(super) fn release_from_lease(&self) -> io::Result<()> {
         File::create(self.file(RELEASED)).map(drop)
     }
 
@@ -179,26 +183,26 @@ impl Folder {
         self.file(RELEASED).try_exists()
     }
 
-    pub(super) fn forget_release(&self) -> io::Result<()> {
+    pub(super) fn clear_release(&self) -> io::Result<()> {
         self.remove(RELEASED)
     }
 
-    /// Whether the guard lives and does nothing, because somebody has stopped it.
+    /// Whether the guard has been stopped by a signal or a debugger.
     pub(super) fn is_guard_stopped(&self) -> io::Result<bool> {
         let Some(guard) = self.holder(GUARD)? else { return Ok(false) };
-        // As of proc_pid_stat(5). It may have ended by now.
-        let about = fs::read_to_string(format!("/proc/{guard}/stat")).unwrap_or_default();
-        let state = about.rsplit_once(')').and_then(|(_, rest)| rest.trim_start().chars().next());
+        // See proc_pid_stat(5). The guard may have exited by now.
+        let stat = fs::read_to_string(format!("/proc/{guard}/stat")).unwrap_or_default();
+        let state = stat.rsplit_once(')').and_then(|(_, rest)| rest.trim_start().chars().next());
         Ok(matches!(state, Some('T' | 't')))
     }
 
-    /// Whether a guest or its guard lives here.
-    pub(super) fn is_inhabited(&self) -> io::Result<bool> {
-        Ok(self.inhabitant()?.is_some())
+    /// Whether the guest or its guard is running.
+    pub(super) fn has_process(&self) -> io::Result<bool> {
+        Ok(self.live_pid()?.is_some())
     }
 
-    /// The guard, or the guest's process if that has lost its guard a moment ago.
-    fn inhabitant(&self) -> io::Result<Option<Pid>> {
+    /// Returns the guard's PID, or the guest's if the guard has just died.
+    fn live_pid(&self) -> io::Result<Option<Pid>> {
         let guard = self.holder(GUARD)?;
         if guard.is_some() { Ok(guard) } else { self.holder(GUEST) }
     }
@@ -211,19 +215,21 @@ impl Folder {
             Err(error) => return Err(error),
         };
         let Some(lock) = fcntl_getlk(&file, &Flock::from(FlockType::WriteLock))? else { return Ok(None) };
-        let unseen = || io::Error::other("a process of another container lives in the guest's folder");
-        lock.pid.map(Some).ok_or_else(unseen)
+        let foreign_namespace =
+            || io::Error::other("a process of another container lives in the guest's folder");
+        lock.pid.map(Some).ok_or_else(foreign_namespace)
     }
 
-    /// The same one, to wait for or to end.
-    fn process(&self) -> io::Result<Option<AsyncFd<OwnedFd>>> {
-        while let Some(inhabitant) = self.inhabitant()? {
-            match pidfd_open(inhabitant, PidfdFlags::empty()) {
-                // It lives still, so this is no other one that has got its number.
-                Ok(process) if self.inhabitant()? == Some(inhabitant) => {
+    /// Returns a pidfd for the process found by [`Self::live_pid`].
+    fn pidfd(&self) -> io::Result<Option<AsyncFd<OwnedFd>>> {
+        while let Some(pid) = self.live_pid()? {
+            match pidfd_open(pid, PidfdFlags::empty()) {
+                // The process still holds the lock, so its PID was not reused.
+                Ok(process) if self.live_pid()? == Some(pid) => {
                     // SAFETY: an `OwnedFd` is the same open file for as long as it lives.
-                    let waited = unsafe { AsyncFd::register_with_interest(process, Interest::READABLE) };
-                    return Ok(Some(waited?));
+                    let registration =
+                        unsafe { AsyncFd::register_with_interest(process, Interest::READABLE) };
+                    return Ok(Some(registration?));
                 }
                 Ok(_) | Err(Errno::SRCH) => {}
                 Err(error) => return Err(error.into()),
@@ -232,23 +238,23 @@ impl Folder {
         Ok(None)
     }
 
-    /// Waits until nobody lives here any more.
-    pub(super) async fn empty(&self) -> io::Result<()> {
-        while let Some(process) = self.process()? {
+    /// Waits until both the guard and the guest have exited.
+    pub(super) async fn wait_for_exit(&self) -> io::Result<()> {
+        while let Some(process) = self.pidfd()? {
             drop(process.readable().await?);
         }
         Ok(())
     }
 
-    /// Waits for a while until nobody lives here any more, and ends whoever still does.
-    pub(super) async fn vacate(&self, patience: Duration) -> io::Result<()> {
-        let _late = timeout(patience, self.empty()).await;
-        self.clear().await
+    /// Waits for the processes to exit, and kills them after the grace period.
+    pub(super) async fn wait_then_kill(&self, grace_period: Duration) -> io::Result<()> {
+        let _timed_out = timeout(grace_period, self.wait_for_exit()).await;
+        self.kill_processes().await
     }
 
-    /// Ends whoever lives here. A guest ends with its guard.
-    pub(super) async fn clear(&self) -> io::Result<()> {
-        while let Some(process) = self.process()? {
+    /// Kills the guard, which also kills the guest, and waits for both to exit.
+    pub(super) async fn kill_processes(&self) -> io::Result<()> {
+        while let Some(process) = self.pidfd()? {
             match pidfd_send_signal(process.get_ref(), Signal::KILL) {
                 Ok(()) | Err(Errno::SRCH) => drop(process.readable().await?),
                 Err(error) => return Err(error.into()),

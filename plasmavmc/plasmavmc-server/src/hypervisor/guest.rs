@@ -1,4 +1,4 @@
-//! A guest that runs, or has run last. It goes on when nobody has this any more.
+//! A handle to a running or exited guest. Dropping the handle does not stop the guest.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::{
     console::Console,
     error::HypervisorError,
-    folder::Folder,
+    folder::GuestDir,
     guest_spec::GuestSpec,
     limits::Limits,
     monitor::Monitor,
@@ -27,88 +27,99 @@ use super::{
     tpm,
 };
 
-/// How long QEMU may take to write what is left, when a guest is switched off. After that, it is ended.
-const QUIT_WITHIN: Duration = Duration::from_secs(10);
-/// How long it may take to hear what QEMU has said before it has ended.
-const HEARD_WITHIN: Duration = Duration::from_secs(5);
-/// Before the kernel is asked again for a process that it does not tell of.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// How long QEMU may take to flush and quit before it is killed.
+const QUIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for QEMU's remaining events after it has exited.
+const MONITOR_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before retrying a failed lookup of the guest's process.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// A guest. Clones are of the same.
+/// A cheaply cloneable handle to a guest.
 #[derive(Debug, Clone)]
-pub(crate) struct Guest(Arc<Parts>);
+pub(crate) struct Guest(Arc<GuestInner>);
 
 #[derive(Debug)]
-struct Parts {
-    folder: Arc<Folder>,
+struct GuestInner {
+    dir: Arc<GuestDir>,
     monitor: Monitor,
     history: History,
-    change: Mutex<()>,
-    agent: Mutex<()>,
+    device_lock: Mutex<()>,
+    agent_lock: Mutex<()>,
     console: Console,
-    ending: watch::Receiver<Option<GuestExit>>,
-    /// They end with the last clone.
+    exit: watch::Receiver<Option<GuestExit>>,
+    /// Background tasks, aborted when the last handle is dropped.
     _tasks: JoinSet<()>,
 }
 
-/// What a guest does.
+/// The run state of a guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Activity {
     Running,
     Paused,
-    /// QEMU has paused it, because a write has failed.
+    /// QEMU has paused the guest after a failed write.
     IoError,
 }
 
 impl Guest {
-    /// Meets a guest whose process has just been started, or was found.
-    pub(super) async fn meet(
-        folder: Arc<Folder>,
+    /// Connects to a newly started or adopted QEMU process.
+    pub(super) async fn connect(
+        dir: Arc<GuestDir>,
         mut record: Record,
         limits: &Limits,
     ) -> Result<Self, HypervisorError> {
         let mut tasks = JoinSet::new();
-        let monitor = Monitor::open(&folder, &mut tasks).await?;
-        let found = monitor.ask(QueryUuid {}).await?.uuid;
-        if found.parse::<Uuid>().ok() != Some(record.order.id) {
-            return Err(HypervisorError::Stranger(record.order.id));
+        let monitor = Monitor::open(&dir, &mut tasks).await?;
+        let uuid = monitor.execute(QueryUuid {}).await?.uuid;
+        if uuid.parse::<Uuid>().ok() != Some(record.order.id) {
+            return Err(HypervisorError::WrongGuest(record.order.id));
         }
-        // QEMU has opened these under other numbers. Left open, they would keep locks, and room on the disk that nobody needs.
-        let sets = monitor.ask(QueryFdsets {}).await?;
-        for set in sets.into_iter().filter(|set| !set.fds.is_empty()) {
-            monitor.ask(RemoveFd { fdset_id: set.fdset_id }).await?;
+        // QEMU has duplicated these descriptors. Leaving them open would pin locks and disk space.
+        let fd_sets = monitor.execute(QueryFdsets {}).await?;
+        for fd_set in fd_sets.into_iter().filter(|fd_set| !fd_set.fds.is_empty()) {
+            monitor.execute(RemoveFd { fdset_id: fd_set.fdset_id }).await?;
         }
-        // What was about to be added when somebody wrote this down may not be there.
+        // Devices are recorded before they are added, so some may not exist.
         let devices = monitor.devices().await?;
-        let order = record.order.clone();
+        let spec = record.order.clone();
         record.retain(|id| {
-            order.is_firmware(id)
+            spec.is_firmware(id)
                 || [parts::disk_name(id), parts::nic_name(id)].iter().any(|name| devices.contains(name))
         });
-        let (end, ending) = watch::channel(None);
-        tasks.spawn(watch_over(Arc::clone(&folder), limits.clone(), record.order.id, end));
-        Ok(Self::new(folder, monitor, record, ending, tasks))
+        let (exit_sender, exit) = watch::channel(None);
+        tasks.spawn(watch_exit(Arc::clone(&dir), limits.clone(), record.order.id, exit_sender));
+        Ok(Self::new(dir, monitor, record, exit, tasks))
     }
 
-    /// A guest that has ended while nobody looked.
-    pub(super) fn late(folder: Arc<Folder>, record: Record, ending: GuestExit) -> Self {
-        Self::new(folder, Monitor::closed(), record, watch::channel(Some(ending)).1, JoinSet::new())
+    /// Creates a handle for a guest that exited while unobserved.
+    pub(super) fn already_exited(dir: Arc<GuestDir>, record: Record, exit: GuestExit) -> Self {
+        Self::new(dir, Monitor::closed(), record, watch::channel(Some(exit)).1, JoinSet::new())
     }
 
     fn new(
-        folder: Arc<Folder>,
+        dir: Arc<GuestDir>,
         monitor: Monitor,
         record: Record,
-        ending: watch::Receiver<Option<GuestExit>>,
+        exit: watch::Receiver<Option<GuestExit>>,
         tasks: JoinSet<()>,
     ) -> Self {
-        let (change, agent) = (Mutex::new(()), Mutex::new(()));
-        let (console, history) = (Console::new(Arc::clone(&folder)), History::new(record));
-        Self(Arc::new(Parts { folder, monitor, history, change, agent, console, ending, _tasks: tasks }))
+        let device_lock = Mutex::new(());
+        let agent_lock = Mutex::new(());
+        let console = Console::new(Arc::clone(&dir));
+        let history = History::new(record);
+        Self(Arc::new(GuestInner {
+            dir,
+            monitor,
+            history,
+            device_lock,
+            agent_lock,
+            console,
+            exit,
+            _tasks: tasks,
+        }))
     }
 
-    /// By what it was started, with what was attached since.
-    pub(crate) fn order(&self) -> &GuestSpec {
+    /// Returns the guest's spec, including devices attached since its start.
+    pub(crate) fn spec(&self) -> &GuestSpec {
         &self.0.history.last().order
     }
 
@@ -116,31 +127,31 @@ impl Guest {
         &self.0.history
     }
 
-    pub(super) fn folder(&self) -> &Folder {
-        &self.0.folder
+    pub(super) fn dir(&self) -> &GuestDir {
+        &self.0.dir
     }
 
     pub(super) fn monitor(&self) -> &Monitor {
         &self.0.monitor
     }
 
-    /// Nobody else changes its devices as long as this is there.
-    pub(super) async fn change(&self) -> MutexGuard<'_, ()> {
-        self.0.change.lock().await
+    /// Serializes changes to the guest's devices.
+    pub(super) async fn lock_devices(&self) -> MutexGuard<'_, ()> {
+        self.0.device_lock.lock().await
     }
 
-    /// Nobody else talks to its agent as long as this is there.
-    pub(super) async fn turn(&self) -> MutexGuard<'_, ()> {
-        self.0.agent.lock().await
+    /// Serializes calls to the guest agent.
+    pub(super) async fn lock_agent(&self) -> MutexGuard<'_, ()> {
+        self.0.agent_lock.lock().await
     }
 
-    /// What it has written to its serial console, and how to type there.
+    /// Returns the guest's serial console.
     pub(crate) fn console(&self) -> Console {
         self.0.console.clone()
     }
 
     pub(crate) async fn activity(&self) -> Result<Activity, HypervisorError> {
-        let status = self.0.monitor.ask(QueryStatus {}).await?;
+        let status = self.0.monitor.execute(QueryStatus {}).await?;
         Ok(match status.status {
             RunState::Running => Activity::Running,
             RunState::IoError => Activity::IoError,
@@ -148,9 +159,9 @@ impl Guest {
         })
     }
 
-    /// A new connection to its VNC server. The caller has authenticated the client.
+    /// Opens a connection to the guest's VNC server. The caller must have authenticated the client.
     pub(crate) async fn screen(&self) -> Result<UnixStream, HypervisorError> {
-        self.order().hardware.as_ref().ok_or(HypervisorError::Headless)?;
+        self.spec().hardware.as_ref().ok_or(HypervisorError::Headless)?;
         let name = format!("vnc-{}", Uuid::new_v4());
         let socket = self.0.monitor.socket(&name).await?;
         self.0
@@ -160,87 +171,95 @@ impl Guest {
         Ok(socket)
     }
 
-    /// Whether the BIOS has found nothing to boot; `None`: it has said nothing since the last look.
+    /// Whether the BIOS found no boot device. Returns `None` if it has logged nothing since the last call.
     pub(crate) async fn is_unbootable(&self) -> Option<bool> {
-        self.order().hardware.as_ref()?;
-        let said =
+        self.spec().hardware.as_ref()?;
+        let output =
             self.0.monitor.call("ringbuf-read", json!({ "device": BIOS_LOG, "size": 128 })).await.ok()?;
-        said.as_str().filter(|said| !said.is_empty()).map(|said| said.contains("No bootable device"))
+        output
+            .as_str()
+            .filter(|output| !output.is_empty())
+            .map(|output| output.contains("No bootable device"))
     }
 
-    pub(crate) fn has_ended(&self) -> bool {
-        self.0.ending.borrow().is_some()
+    pub(crate) fn has_exited(&self) -> bool {
+        self.0.exit.borrow().is_some()
     }
 
-    /// Waits until its process is gone, and says why it is.
-    pub(crate) async fn ended(&self) -> GuestExit {
-        let mut ending = self.0.ending.clone();
-        // Whoever would say so has ended only if this process ends.
-        let known = ending.wait_for(Option::is_some).await.ok().and_then(|ending| ending.clone());
-        known.unwrap_or(GuestExit::Killed)
+    /// Waits for the guest's process to exit, and returns why it did.
+    pub(crate) async fn wait_for_exit(&self) -> GuestExit {
+        let mut exit = self.0.exit.clone();
+        // The sender is dropped early only when this process shuts down.
+        let recorded = exit.wait_for(Option::is_some).await.ok().and_then(|exit| exit.clone());
+        recorded.unwrap_or(GuestExit::Killed)
     }
 
-    /// Whether its copies have all that its disks have, now that it has ended by itself or was switched off.
-    pub(crate) async fn has_kept_copies(&self) -> bool {
-        // What QEMU has said last is heard when nothing comes any more.
-        let has_heard = timeout(HEARD_WITHIN, self.0.monitor.is_over()).await.is_ok();
-        has_heard
-            && self.ended().await == GuestExit::SwitchedOff
-            && self.0.monitor.failed().borrow().is_empty()
+    /// Whether the guest exited cleanly with all its replicas in sync.
+    pub(crate) async fn exited_in_sync(&self) -> bool {
+        // Wait for the monitor to close, so that no failure event is missed.
+        let is_drained = timeout(MONITOR_DRAIN_TIMEOUT, self.0.monitor.wait_until_closed()).await.is_ok();
+        is_drained
+            && self.wait_for_exit().await == GuestExit::SwitchedOff
+            && self.0.monitor.failed_nodes().borrow().is_empty()
     }
 
-    /// Whether a copy has failed, and the guest stands or soon will.
-    pub(crate) fn is_torn(&self) -> bool {
-        !self.0.monitor.failed().borrow().is_empty()
+    /// Whether a replica has failed, in which case the guest is paused or about to be.
+    pub(crate) fn has_failed_mirror(&self) -> bool {
+        !self.0.monitor.failed_nodes().borrow().is_empty()
     }
 
-    /// Stops its processors.
+    /// Pauses the guest's vCPUs.
     pub(crate) async fn pause(&self) -> Result<(), HypervisorError> {
-        self.0.monitor.ask(Stop {}).await.map(drop)
+        self.0.monitor.execute(Stop {}).await.map(drop)
     }
 
-    /// Lets them go on.
+    /// Resumes the vCPUs, unless the guest may be running on another node.
     pub(crate) async fn resume(&self) -> Result<(), HypervisorError> {
-        if self.is_departing() || self.folder().has_mark(INCOMING)? {
-            return Err(HypervisorError::Elsewhere);
+        if self.is_departing() || self.dir().has_mark(INCOMING)? {
+            return Err(HypervisorError::MayRunElsewhere);
         }
-        self.0.monitor.ask(Cont {}).await.map(drop)
+        self.0.monitor.execute(Cont {}).await.map(drop)
     }
 
-    /// Asks it to switch itself off. If it has not booted yet, it does not hear that.
+    /// Requests an ACPI shutdown. A guest that has not booted yet ignores it.
     pub(crate) async fn press_power_button(&self) -> Result<(), HypervisorError> {
-        self.0.monitor.ask(SystemPowerdown {}).await.map(drop)
+        self.0.monitor.execute(SystemPowerdown {}).await.map(drop)
     }
 
-    /// Switches it off. On return, nothing of it runs.
-    pub(crate) async fn switch_off(&self) -> Result<(), HypervisorError> {
-        let leave = async {
-            // The answer may be lost with the process.
-            drop(self.0.monitor.ask(Quit {}).await);
-            self.ended().await
+    /// Powers the guest off immediately and waits for its process to exit.
+    pub(crate) async fn power_off(&self) -> Result<(), HypervisorError> {
+        let quit = async {
+            // QEMU may exit before it replies.
+            drop(self.0.monitor.execute(Quit {}).await);
+            self.wait_for_exit().await
         };
-        if timeout(QUIT_WITHIN, leave).await.is_err() {
-            tracing::warn!(instance = %self.order().id, "QEMU did not exit, and is being killed");
-            self.0.folder.clear().await?;
-            self.ended().await;
+        if timeout(QUIT_TIMEOUT, quit).await.is_err() {
+            tracing::warn!(instance = %self.spec().id, "QEMU did not exit, and is being killed");
+            self.0.dir.kill_processes().await?;
+            self.wait_for_exit().await;
         }
-        // Who has wanted this knows it, and nobody else has to find out.
-        Ok(self.0.folder.forget_ending()?)
+        // The caller requested this exit, so a later process need not learn of it.
+        Ok(self.0.dir.clear_last_exit()?)
     }
 }
 
-/// Waits until nothing of a guest runs any more, and says how it has ended.
-async fn watch_over(folder: Arc<Folder>, limits: Limits, id: Uuid, end: watch::Sender<Option<GuestExit>>) {
-    while let Err(error) = folder.empty().await {
+/// Waits for a guest to exit, cleans up, and publishes the reason.
+async fn watch_exit(
+    dir: Arc<GuestDir>,
+    limits: Limits,
+    id: Uuid,
+    exit_sender: watch::Sender<Option<GuestExit>>,
+) {
+    while let Err(error) = dir.wait_for_exit().await {
         tracing::warn!(instance = %id, %error, "cannot determine whether a guest is running; retrying");
-        sleep(ASK_AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
-    // The next start tries again.
-    drop(tpm::stop(&folder).await);
-    limits.lift(id);
-    let known = folder.ending().inspect_err(|error| {
+    // On failure, the next start retries this.
+    drop(tpm::stop(&dir).await);
+    limits.remove(id);
+    let recorded = dir.last_exit().inspect_err(|error| {
         tracing::warn!(instance = %id, error = %chain(error), "cannot determine how a guest exited");
     });
-    // Without its guard, it was ended by the kernel.
-    end.send_replace(Some(known.ok().flatten().unwrap_or(GuestExit::Killed)));
+    // Without an exit record, the guard died and the kernel killed the guest.
+    exit_sender.send_replace(Some(recorded.ok().flatten().unwrap_or(GuestExit::Killed)));
 }

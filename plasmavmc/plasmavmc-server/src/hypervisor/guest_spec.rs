@@ -7,46 +7,46 @@ use uuid::Uuid;
 
 use crate::hardware::Hardware;
 
-/// What a guest is to be.
+/// The configuration that a guest is started with.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestSpec {
     pub(crate) id: Uuid,
-    /// Rises whenever the instance is put somewhere else.
+    /// Incremented whenever the instance changes nodes.
     pub(crate) epoch: u64,
-    /// What was wanted when this was decided.
+    /// The instance generation that this spec was built from.
     pub(crate) generation: u64,
-    /// How often the instance was to be restarted by then.
+    /// The instance's restart counter at that generation.
     pub(crate) restarts: u64,
     pub(crate) name: String,
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u32,
-    /// It ends when its machine may be taken for lost.
+    /// If true, the guest is killed when the node's lease expires.
     #[serde(default)]
     pub(crate) is_leased: bool,
-    /// Its processors stand until somebody lets them run.
+    /// If true, the vCPUs stay paused until the guest is resumed.
     #[serde(default)]
     pub(crate) begins_paused: bool,
     pub(crate) boot: Boot,
-    /// It boots from the first one that lets it, unless it boots a kernel.
+    /// The disks in boot order. A directly booted kernel takes precedence.
     pub(crate) disks: Vec<Disk>,
     pub(crate) nics: Vec<Nic>,
-    /// A small disk that tells it who it is. That holds secrets, and is written down nowhere.
+    /// The cloud-init seed disk. It contains secrets and is never persisted.
     #[serde(skip)]
     pub(crate) seed: Option<Vec<u8>>,
     #[serde(default)]
     pub(crate) hardware: Option<Hardware>,
-    /// The image in its CD drive, and the file of that.
+    /// The ID and path of the image in the CD drive.
     #[serde(default)]
     pub(crate) cdrom: Option<(Uuid, PathBuf)>,
-    /// It does not boot, but gets its memory by this migration.
+    /// If set, the guest receives its memory from this migration instead of booting.
     #[serde(default)]
     pub(crate) migration: Option<Uuid>,
-    /// Its network interfaces use vhost-net. The hypervisor decides that.
+    /// Whether the network interfaces use vhost-net. Set by the hypervisor.
     #[serde(default)]
     pub(crate) has_vhost: bool,
 }
 
-/// What a guest begins with.
+/// How a guest boots.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Boot {
@@ -54,55 +54,55 @@ pub(crate) enum Boot {
     Kernel { kernel: PathBuf, initrd: Option<PathBuf>, arguments: String },
 }
 
-/// A disk, and the file that it is.
+/// A virtual disk and its file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Disk {
     pub(crate) id: Uuid,
     pub(crate) path: PathBuf,
     pub(crate) format: Format,
-    /// Where a qcow2 file has nothing, this one's data is.
+    /// The backing image of a qcow2 overlay.
     pub(crate) base: Option<(PathBuf, Format)>,
     pub(crate) is_read_only: bool,
 }
 
-/// How a disk is in its file.
+/// The format of a disk file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Format {
     Raw,
     Qcow2,
-    /// The guest has it as a CD.
+    /// Presented to the guest as a CD.
     Iso,
 }
 
-/// A network interface, and the device of the machine that it is.
+/// A network interface and its TAP device on the node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Nic {
     pub(crate) port: Uuid,
     /// Such as `02:00:00:00:01:0a`.
     pub(crate) mac: String,
     pub(crate) device: String,
-    /// Most bytes of a packet.
+    /// The maximum packet size, in bytes.
     pub(crate) mtu: u16,
 }
 
 impl Disk {
-    /// Whether the guest writes to a file of its own, of which there can be a copy.
-    pub(super) fn is_written(&self) -> bool {
+    /// Whether this is a writable qcow2 volume, which can be replicated.
+    pub(super) fn is_writable_volume(&self) -> bool {
         !self.is_read_only && self.format == Format::Qcow2
     }
 }
 
 impl GuestSpec {
-    /// Whether it has a disk or a network interface of this id.
-    pub(super) fn has(&self, id: Uuid) -> bool {
+    /// Whether the spec has a disk or network interface with this ID.
+    pub(super) fn has_device(&self, id: Uuid) -> bool {
         self.disks.iter().any(|disk| disk.id == id) || self.nics.iter().any(|nic| nic.port == id)
     }
 
-    /// Leaves disks and network interfaces out.
-    pub(super) fn retain(&mut self, stays: impl Fn(Uuid) -> bool) {
-        self.disks.retain(|disk| stays(disk.id));
-        self.nics.retain(|nic| stays(nic.port));
+    /// Keeps only the disks and network interfaces whose IDs pass `keep`.
+    pub(super) fn retain(&mut self, keep: impl Fn(Uuid) -> bool) {
+        self.disks.retain(|disk| keep(disk.id));
+        self.nics.retain(|nic| keep(nic.port));
     }
 
     /// Whether a disk holds the UEFI variables.

@@ -1,4 +1,4 @@
-//! Starts the guard of a guest, with all that both need. What is done here waits for disks and the kernel.
+//! Starts a guest's guard process. These functions block.
 
 use std::{
     env,
@@ -13,9 +13,9 @@ use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::process::Command;
 use uuid::Uuid;
 
-use super::{folder::Folder, protocol::GuardConfig};
+use super::{folder::GuestDir, protocol::GuardConfig};
 
-/// The program that guards a guest, with its first arguments.
+/// The guard executable and its leading arguments.
 #[derive(Debug, Clone)]
 pub(super) struct Guard {
     pub(super) program: PathBuf,
@@ -23,13 +23,14 @@ pub(super) struct Guard {
 }
 
 impl Guard {
-    /// The one that belongs to this program, and is in the same folder. Where all programs are one file, that is the folder of the links to it.
+    /// Finds `plasmavmc-guard` next to this executable or, for a multi-call binary, next to the link that it
+    /// was invoked through.
     pub(super) fn find() -> io::Result<Self> {
         let link = env::args_os().next().map(PathBuf::from).filter(|link| link.is_absolute());
-        let beside = |program: PathBuf| program.with_file_name("plasmavmc-guard");
-        let program = match link.map(beside).filter(|guard| guard.exists()) {
+        let guard_next_to = |program: PathBuf| program.with_file_name("plasmavmc-guard");
+        let program = match link.map(guard_next_to).filter(|guard| guard.exists()) {
             Some(guard) => guard,
-            None => beside(env::current_exe()?),
+            None => guard_next_to(env::current_exe()?),
         };
         match program.try_exists()? {
             true => Ok(Self { program, arguments: Vec::new() }),
@@ -39,36 +40,36 @@ impl Guard {
         }
     }
 
-    /// Starts a guest with its guard. `settle` gets the guard's number before it does anything.
+    /// Starts a guest under a guard. `on_spawn` receives the guard's PID before the guard starts the guest.
     pub(super) fn start(
         &self,
-        folder: &Folder,
+        dir: &GuestDir,
         guest: Uuid,
         (config, files): (&GuardConfig, Vec<OwnedFd>),
-        settle: impl FnOnce(u32),
+        on_spawn: impl FnOnce(u32),
     ) -> io::Result<()> {
-        let (orders, mut giving) = io::pipe()?;
-        let mut command = self.command(folder.path(), guest);
-        command.stdin(Stdio::from(orders));
-        let hand_over = move || -> io::Result<()> {
+        let (config_reader, mut config_writer) = io::pipe()?;
+        let mut command = self.command(dir.path(), guest);
+        command.stdin(Stdio::from(config_reader));
+        let clear_cloexec = move || -> io::Result<()> {
             files.iter().try_for_each(|file| fcntl_setfd(file, FdFlags::empty()))?;
             Ok(())
         };
         // SAFETY: between fork and exec only system calls are made, which neither allocate nor take a lock.
-        unsafe { command.pre_exec(hand_over) };
-        // When nobody has this any more, the runtime waits for the process to end, so that nothing is left of that.
+        unsafe { command.pre_exec(clear_cloexec) };
+        // After the handle is dropped, tokio reaps the process in the background.
         let guard = command.spawn()?;
-        // Its files would be open here as long as this.
+        // Close this process's copies of the guest's descriptors.
         drop(command);
-        if let Some(number) = guard.id() {
-            settle(number);
+        if let Some(pid) = guard.id() {
+            on_spawn(pid);
         }
-        giving.write_all(&serde_json::to_vec(config)?)
+        config_writer.write_all(&serde_json::to_vec(config)?)
     }
 
-    fn command(&self, folder: &Path, guest: Uuid) -> Command {
+    fn command(&self, dir: &Path, guest: Uuid) -> Command {
         let mut command = Command::new(&self.program);
-        command.args(&self.arguments).arg(guest.to_string()).current_dir(folder);
+        command.args(&self.arguments).arg(guest.to_string()).current_dir(dir);
         // Secrets may be in the environment.
         command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default());
         command.stdout(Stdio::null()).stderr(Stdio::null());

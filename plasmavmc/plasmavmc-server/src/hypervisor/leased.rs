@@ -1,5 +1,5 @@
-//! Guests that end when their machine may be taken for lost. Their guards do that, whatever has become of this process; and this process ends those
-//! whose guards do nothing.
+//! Leased guests, which must stop when the node's lease expires. Their guards enforce this independently of
+//! this process, and this process kills guests whose guards are stalled.
 
 use std::{
     fs, io,
@@ -13,59 +13,61 @@ use tokio::task::spawn_blocking;
 
 use super::{
     Hypervisor,
-    folder::{Folder, private, write},
+    folder::{GuestDir, create_private_dir, write_json},
     guest::Guest,
     lease::{Lease, boot},
     protocol::INCOMING,
 };
 
-/// Where files are that are nowhere but in memory. Everybody may make some there.
-const MEMORY: &str = "/dev/shm/plasmavmc";
+/// A directory on tmpfs. Its parent is world-writable, so its owner must be checked.
+const SHM_DIR: &str = "/dev/shm/plasmavmc";
 
-/// Where it is written until when the guests of a data folder may run. If that were on a disk, all of them would end when it is slow or full.
-pub(super) fn place(data_dir: &Path) -> PathBuf {
-    in_memory(data_dir).unwrap_or_else(|error| {
-        tracing::warn!(folder = MEMORY, %error, "a slow or full disk will stop recoverable guests, because their lease is stored on it");
+/// Returns the path of a data directory's lease file. It is kept in memory, because a slow or full disk would
+/// otherwise stop all leased guests.
+pub(super) fn lease_path(data_dir: &Path) -> PathBuf {
+    shm_lease_path(data_dir).unwrap_or_else(|error| {
+        tracing::warn!(folder = SHM_DIR, %error, "a slow or full disk will stop recoverable guests, because their lease is stored on it");
         data_dir.join("lease")
     })
 }
 
-fn in_memory(data_dir: &Path) -> io::Result<PathBuf> {
-    let folder = Path::new(MEMORY);
-    private(folder)?;
-    let (about, own) = (fs::symlink_metadata(folder)?, fs::metadata(data_dir)?);
-    if !about.is_dir() || about.uid() != 0 || about.mode() & 0o077 != 0 {
+fn shm_lease_path(data_dir: &Path) -> io::Result<PathBuf> {
+    let dir = Path::new(SHM_DIR);
+    create_private_dir(dir)?;
+    let metadata = fs::symlink_metadata(dir)?;
+    let data_metadata = fs::metadata(data_dir)?;
+    if !metadata.is_dir() || metadata.uid() != 0 || metadata.mode() & 0o077 != 0 {
         return Err(io::Error::other("another user owns this folder"));
     }
-    // Another process finds the same, whatever it calls the data folder.
-    Ok(folder.join(format!("{}-{}", own.dev(), own.ino())))
+    // Use the inode, so that every path to the data directory yields the same file.
+    Ok(dir.join(format!("{}-{}", data_metadata.dev(), data_metadata.ino())))
 }
 
 impl Hypervisor {
-    /// Lets guests that are leased run until then, counted from the start of the machine.
-    pub(crate) async fn lease(&self, until: Duration) -> io::Result<()> {
-        let parts = Arc::clone(&self.0);
-        let written = move || {
-            let until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
-            write(&parts.lease, &Lease { boot: boot()?, until_ms })
+    /// Lets leased guests run until `deadline`, measured from the node's boot.
+    pub(crate) async fn write_lease(&self, deadline: Duration) -> io::Result<()> {
+        let inner = Arc::clone(&self.0);
+        let write_file = move || {
+            let until_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX);
+            write_json(&inner.lease_path, &Lease { boot: boot()?, until_ms })
         };
-        spawn_blocking(written).await?
+        spawn_blocking(write_file).await?
     }
 
-    /// Nothing here is leased any more.
-    pub(crate) fn forget_lease(&self) {
-        let _gone = fs::remove_file(&self.0.lease);
+    /// Removes the lease file once no guest on this node is leased.
+    pub(crate) fn remove_lease(&self) {
+        let _removed = fs::remove_file(&self.0.lease_path);
     }
 
-    /// Ends all guests that are leased. On return, none of them runs.
-    pub(crate) async fn end_leased(&self) -> io::Result<()> {
-        for id in self.present().await? {
-            let Some(folder) = Folder::find(self.place(id))? else { continue };
-            // Nobody could say whether one without a record is leased.
-            let was_leased = folder.record()?.is_none_or(|record| record.order.is_leased);
-            if was_leased && !folder.has_mark(INCOMING)? && !folder.is_released()? && folder.is_inhabited()? {
+    /// Kills all leased guests and waits for them to exit.
+    pub(crate) async fn kill_leased_guests(&self) -> io::Result<()> {
+        for id in self.guest_ids().await? {
+            let Some(dir) = GuestDir::open(self.guest_path(id))? else { continue };
+            // A guest without a record may be leased, so assume that it is.
+            let was_leased = dir.record()?.is_none_or(|record| record.order.is_leased);
+            if was_leased && !dir.has_mark(INCOMING)? && !dir.is_released()? && dir.has_process()? {
                 tracing::warn!(instance = %id, "stopping a guest, because it may have been started elsewhere");
-                folder.clear().await?;
+                dir.kill_processes().await?;
             }
         }
         Ok(())
@@ -73,17 +75,18 @@ impl Hypervisor {
 }
 
 impl Guest {
-    /// Lets it run whatever becomes of its machine's lease.
-    pub(crate) fn release(&self) -> io::Result<()> {
-        self.folder().release()
+    /// Lets the guest run regardless of the node's lease.
+    pub(crate) fn release_from_lease(&self) -> io::Result<()> {
+        self.dir().release_from_lease()
     }
 
-    /// Ends it if its guard could not, because somebody has stopped that.
+    /// Kills a leased guest whose guard is stopped and therefore cannot enforce the lease.
     pub(crate) async fn ensure_is_guarded(&self) -> io::Result<()> {
-        let (order, folder) = (self.order(), self.folder());
-        if order.is_leased && folder.is_guard_stopped()? && !folder.is_released()? {
-            tracing::warn!(instance = %order.id, "stopping a guest, because its guard was stopped");
-            folder.clear().await?;
+        let spec = self.spec();
+        let dir = self.dir();
+        if spec.is_leased && dir.is_guard_stopped()? && !dir.is_released()? {
+            tracing::warn!(instance = %spec.id, "stopping a guest, because its guard was stopped");
+            dir.kill_processes().await?;
         }
         Ok(())
     }
@@ -98,12 +101,13 @@ mod tests {
 
     #[test]
     #[ignore = "needs root"]
-    fn lease_is_in_memory_and_that_of_one_data_folder() {
-        let [one, other] = [(); 2].map(|()| TempDir::new().unwrap());
+    fn lease_is_in_memory_and_unique_per_data_dir() {
+        let data_dir = TempDir::new().unwrap();
+        let other_dir = TempDir::new().unwrap();
         assert!(geteuid().is_root(), "leases in shared memory need root");
-        let found = place(one.path());
-        assert!(found.starts_with(MEMORY), "{}", found.display());
-        assert_eq!(found, place(&one.path().join(".")));
-        assert_ne!(found, place(other.path()));
+        let path = lease_path(data_dir.path());
+        assert!(path.starts_with(SHM_DIR), "{}", path.display());
+        assert_eq!(path, lease_path(&data_dir.path().join(".")));
+        assert_ne!(path, lease_path(other_dir.path()));
     }
 }

@@ -1,7 +1,9 @@
-//! QEMU's part of a live migration. The disks are mirrored before, so only memory and devices are sent.
+//! QEMU's part of a live migration. The disks are mirrored beforehand, so only memory and device state are
+//! sent.
 //!
-//! Two marks in a guest's folder keep it from running twice. The target's guest is *incoming* until the records name its migration. The source's is
-//! *departing* from before that commit until the store has confirmed that there is none. Neither can be resumed.
+//! Two marker files prevent a guest from running twice. The target's guest is *incoming* until the instance
+//! record names its migration. The source's guest is *departing* from just before that commit until the store
+//! confirms that the commit did not happen. A guest with either marker cannot be resumed.
 
 use std::{
     fs::{self, File},
@@ -17,85 +19,87 @@ use uuid::Uuid;
 
 use super::{
     Guest, GuestExit, GuestSpec, Hypervisor, HypervisorError,
-    commands::Nodes,
-    folder::{CLONE, DEPARTING, Folder},
+    commands::QueryBlockNodes,
+    folder::{CLONE, DEPARTING, GuestDir},
     protocol::{INCOMING, LOG},
     qmp::{QueryChardev, QueryStatus, RunState},
     record::Record,
 };
-use crate::images::files::part;
+use crate::images::files::read_range;
 
 const SOCKET: &str = "migration";
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(30);
-/// So much of the console's log moves with a guest.
+/// How much of the console log is transferred with a guest.
 const LOG_BYTES: u32 = 1 << 20;
 
-/// All that the target needs to build the same computer.
+/// The description from which the target builds identical virtual hardware.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Layout {
     record: Record,
     pub(crate) has_seed: bool,
 }
 
-/// How far the source is.
+/// The progress of the memory transfer, as reported by the source.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub(crate) struct MigrationProgress {
     pub(crate) total: u64,
     pub(crate) remaining: u64,
-    /// How often it has begun again with what the guest has changed.
+    /// The number of passes over dirty memory.
     #[serde(rename = "dirty-sync-count")]
     pub(crate) passes: u64,
 }
 
 impl Layout {
-    /// With the files and devices of the source, which the target replaces.
-    pub(crate) fn order(&mut self) -> &mut GuestSpec {
+    /// Returns the spec, so that the target can replace the source's paths and devices.
+    pub(crate) fn spec_mut(&mut self) -> &mut GuestSpec {
         &mut self.record.order
     }
 }
 
 impl Hypervisor {
-    /// The layout that a guest had last, and the end of its console's log.
+    /// Returns a guest's latest layout and the tail of its console log.
     pub(crate) fn history(&self, id: Uuid) -> io::Result<(Option<Layout>, Vec<u8>)> {
-        let Some(folder) = Folder::find(self.place(id))? else { return Ok((None, Vec::new())) };
+        let Some(dir) = GuestDir::open(self.guest_path(id))? else { return Ok((None, Vec::new())) };
         let tail = |log: File| {
-            part(&log, log.metadata()?.len().saturating_sub(LOG_BYTES.into()), LOG_BYTES as usize)
+            read_range(&log, log.metadata()?.len().saturating_sub(LOG_BYTES.into()), LOG_BYTES as usize)
         };
-        let log = File::open(folder.file(LOG)).and_then(tail).unwrap_or_default();
-        Ok((folder.record()?.map(|record| Layout { record, has_seed: false }), log))
+        let log = File::open(dir.file(LOG)).and_then(tail).unwrap_or_default();
+        Ok((dir.record()?.map(|record| Layout { record, has_seed: false }), log))
     }
 
-    /// Takes these over from another node, in place of what an earlier attempt has left.
+    /// Stores a layout and console log from another node, replacing any left by an earlier attempt.
     pub(crate) async fn accept_history(
         &self,
         id: Uuid,
         layout: Option<&Layout>,
         log: &[u8],
     ) -> io::Result<()> {
-        self.forget(id).await?;
-        let folder = Folder::make(self.place(id))?;
-        folder.set_mark(INCOMING, true)?;
-        fs::write(folder.file(LOG), log)?;
-        layout.map_or(Ok(()), |layout| folder.write_record(&layout.record))
+        self.remove_guest(id).await?;
+        let dir = GuestDir::create(self.guest_path(id))?;
+        dir.set_mark(INCOMING, true)?;
+        fs::write(dir.file(LOG), log)?;
+        layout.map_or(Ok(()), |layout| dir.write_record(&layout.record))
     }
 
-    /// Whether a guest's folder has come from another node, and nothing has run in it yet.
+    /// Whether the guest was received from another node and has not run here yet.
     pub(crate) fn is_incoming(&self, id: Uuid) -> bool {
-        self.place(id).join(INCOMING).exists()
+        self.guest_path(id).join(INCOMING).exists()
     }
 
-    /// Starts a guest that waits for its memory, after [`Self::accept_history`]. Returns where that goes.
+    /// Starts an incoming guest after [`Self::accept_history`]. Also returns the socket to write the
+    /// migration stream to.
     pub(crate) async fn start_incoming(
         &self,
         Layout { mut record, .. }: Layout,
     ) -> Result<(Guest, UnixStream), HypervisorError> {
         record.order.begins_paused = true;
-        record.order.has_vhost &= self.offers_vhost(&record.order);
-        let (order, folder) = (record.order.clone(), Folder::make(self.place(record.order.id))?);
-        let guest = self.spawn(Arc::new(folder), order, record, None).await?;
-        // The source still writes to the disks. They are read anew when the guest is resumed.
+        record.order.has_vhost &= self.can_use_vhost(&record.order);
+        let spec = record.order.clone();
+        let dir = GuestDir::create(self.guest_path(record.order.id))?;
+        let guest = self.spawn(Arc::new(dir), spec, record, None).await?;
+        // The source still writes to the disks, so activate them only when the guest resumes.
         guest.set_capabilities(&[("late-block-activate", true)]).await?;
         let socket = guest.monitor().socket(SOCKET).await?;
         guest.monitor().call("migrate-incoming", json!({ "uri": format!("fd:{SOCKET}") })).await?;
@@ -104,17 +108,18 @@ impl Hypervisor {
 }
 
 impl Guest {
-    /// The computer as it is now.
+    /// Returns the guest's current hardware layout.
     pub(crate) async fn layout(&self) -> Result<Layout, HypervisorError> {
         let is_migrated_clone =
-            self.monitor().ask(QueryChardev {}).await?.iter().any(|end| end.label == CLONE);
-        let has_seed = self.monitor().ask(Nodes::all()).await?.iter().any(|node| node.name == "seed");
+            self.monitor().execute(QueryChardev {}).await?.iter().any(|chardev| chardev.label == CLONE);
+        let has_seed =
+            self.monitor().execute(QueryBlockNodes::all()).await?.iter().any(|node| node.name == "seed");
         let mut record = Record { is_migrated_clone, ..self.history().last().clone() };
-        record.order.is_leased &= !self.folder().is_released()?;
+        record.order.is_leased &= !self.dir().is_released()?;
         Ok(Layout { record, has_seed })
     }
 
-    /// Starts to send its memory. QEMU slows a guest down that changes it faster than it is sent.
+    /// Starts sending the guest's memory. QEMU throttles a guest that dirties memory faster than it is sent.
     pub(crate) async fn start_migration(&self) -> Result<UnixStream, HypervisorError> {
         self.set_capabilities(&[("auto-converge", true), ("x-ignore-shared", false)]).await?;
         self.monitor().call("migrate-set-parameters", json!({ "max-bandwidth": 1_u64 << 40 })).await?;
@@ -123,65 +128,65 @@ impl Guest {
         Ok(socket)
     }
 
-    /// `None`: all is sent, the disks are flushed, and the guest is paused.
+    /// Returns `None` once the transfer is complete, the disks are flushed and the guest is paused.
     pub(crate) async fn migration_progress(&self) -> Result<Option<MigrationProgress>, HypervisorError> {
-        let told = self.monitor().call("query-migrate", json!({})).await?;
-        match told["status"].as_str() {
+        let reply = self.monitor().call("query-migrate", json!({})).await?;
+        match reply["status"].as_str() {
             Some("completed") => Ok(None),
             None | Some("failed" | "cancelled") => Err(HypervisorError::Migration(
-                told["error-desc"].as_str().unwrap_or("QEMU has given up").to_owned(),
+                reply["error-desc"].as_str().unwrap_or("QEMU has given up").to_owned(),
             )),
-            Some(_active) => Ok(Some(MigrationProgress::deserialize(&told["ram"]).unwrap_or_default())),
+            Some(_active) => Ok(Some(MigrationProgress::deserialize(&reply["ram"]).unwrap_or_default())),
         }
     }
 
-    /// Ends a migration that will never be committed, if there is one. The guest may be paused afterwards.
+    /// Cancels any migration, which must never be committed afterwards. The guest may be left paused.
     pub(crate) async fn cancel_migration(&self) -> Result<(), HypervisorError> {
-        self.folder().set_mark(DEPARTING, false)?;
+        self.dir().set_mark(DEPARTING, false)?;
         if matches!(self.migration_progress().await, Ok(Some(_))) {
             self.monitor().call("migrate_cancel", json!({})).await?;
         }
-        let state = async || Ok::<_, HypervisorError>(self.monitor().ask(QueryStatus {}).await?.status);
-        let begun = Instant::now();
+        let state = async || Ok::<_, HypervisorError>(self.monitor().execute(QueryStatus {}).await?.status);
+        let start = Instant::now();
         while matches!(self.migration_progress().await, Ok(Some(_)))
             || state().await? == RunState::FinishMigrate
         {
-            if begun.elapsed() > CANCEL_TIMEOUT {
-                return Err(HypervisorError::Silent(CANCEL_TIMEOUT));
+            if start.elapsed() > CANCEL_TIMEOUT {
+                return Err(HypervisorError::MonitorTimeout(CANCEL_TIMEOUT));
             }
             sleep(POLL_INTERVAL).await;
         }
         if state().await? == RunState::Postmigrate {
-            // Only this gives QEMU its disks back.
+            // QEMU reactivates its disks only on resume.
             self.resume().await?;
             self.pause().await?;
         }
         Ok(())
     }
 
-    /// Comes before the commit that gives the guest to another node.
+    /// Must be called before the commit that hands the guest to another node.
     pub(crate) fn mark_departing(&self) -> io::Result<()> {
-        self.folder().set_mark(DEPARTING, true)
+        self.dir().set_mark(DEPARTING, true)
     }
 
     pub(crate) fn is_departing(&self) -> bool {
-        self.folder().has_mark(DEPARTING).unwrap_or(true)
+        self.dir().has_mark(DEPARTING).unwrap_or(true)
     }
 
-    /// The migration whose commit it waits for.
+    /// Returns the migration that must be committed before this guest may run.
     pub(crate) fn awaited_migration(&self) -> Option<Uuid> {
-        self.order().migration.filter(|_| self.folder().has_mark(INCOMING).unwrap_or(true))
+        self.spec().migration.filter(|_| self.dir().has_mark(INCOMING).unwrap_or(true))
     }
 
     /// Waits until an incoming guest has all of its memory.
     pub(crate) async fn until_loaded(&self) -> Result<(), HypervisorError> {
         loop {
-            match self.monitor().ask(QueryStatus {}).await {
+            match self.monitor().execute(QueryStatus {}).await {
                 Ok(status) if status.status == RunState::Inmigrate => sleep(POLL_INTERVAL).await,
-                Err(HypervisorError::Ended) => {
-                    return Err(match self.ended().await {
-                        GuestExit::Failed(why) => HypervisorError::Migration(why),
-                        _ => HypervisorError::Ended,
+                Err(HypervisorError::Exited) => {
+                    return Err(match self.wait_for_exit().await {
+                        GuestExit::Failed(reason) => HypervisorError::Migration(reason),
+                        _ => HypervisorError::Exited,
                     });
                 }
                 loaded => return loaded.map(drop),
@@ -189,15 +194,18 @@ impl Guest {
         }
     }
 
-    /// Lets an incoming guest run. Its migration is committed.
+    /// Resumes an incoming guest after its migration has been committed.
     pub(crate) async fn activate(&self) -> Result<(), HypervisorError> {
-        self.folder().set_mark(INCOMING, false)?;
+        self.dir().set_mark(INCOMING, false)?;
         self.resume().await
     }
 
-    async fn set_capabilities(&self, wanted: &[(&str, bool)]) -> Result<(), HypervisorError> {
-        let wanted: Vec<_> =
-            wanted.iter().map(|(name, state)| json!({ "capability": name, "state": state })).collect();
-        self.monitor().call("migrate-set-capabilities", json!({ "capabilities": wanted })).await.map(drop)
+    async fn set_capabilities(&self, capabilities: &[(&str, bool)]) -> Result<(), HypervisorError> {
+        let capabilities: Vec<_> =
+            capabilities.iter().map(|(name, state)| json!({ "capability": name, "state": state })).collect();
+        self.monitor()
+            .call("migrate-set-capabilities", json!({ "capabilities": capabilities }))
+            .await
+            .map(drop)
     }
 }

@@ -1,8 +1,10 @@
-//! Disks that are mirrored to a second node. What the guest writes is acknowledged when both have it; it reads from this one.
+//! Synchronous disk mirroring to a second node. Writes are acknowledged once both nodes have them, and reads
+//! are local.
 //!
-//! A copy is filled while the guest runs. When it fails, the guest's writes fail as well, and QEMU stops the guest before it hears of that; it goes on when
-//! the copy was taken away. What is behind a disk is exchanged while the guest stands: in between there is a wall, at which every write fails, so that
-//! nothing is lost wherever this process ends.
+//! A replica is synchronized while the guest runs. If the replica fails, writes fail too, and QEMU pauses the
+//! guest before it sees the error. The guest can resume once the replica is detached. A disk's block graph is
+//! changed only while the guest is paused, by way of a barrier node that fails all I/O, so no write is lost
+//! if this process crashes midway.
 
 use std::{collections::BTreeMap, os::fd::OwnedFd, time::Duration};
 
@@ -10,40 +12,40 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::{
-    commands::{AddNode, AddObject, Nodes, Reopen},
+    commands::{AddNode, AddObject, QueryBlockNodes, Reopen},
     error::HypervisorError,
-    folder::key_folder,
+    folder::create_key_dir,
     guest::Guest,
     monitor::Monitor,
-    parts::{self, Part},
+    parts::{self, BlockRole},
     qmp::{
         AddFd, AddfdInfo, BlockJobCancel, BlockdevDel, BlockdevMirror, Cont, Getfd, JobDismiss, JobStatus,
         ObjectDel, QueryJobs, QueryStatus, RemoveFd, Stop, XBlockdevChange,
     },
 };
 
-/// How long QEMU may take to write what is left to a copy, and between two looks at that.
-const FILLED_WITHIN: Duration = Duration::from_secs(20);
-const LOOK_EVERY: Duration = Duration::from_millis(2);
-/// Where QEMU has the copy among what a disk is made of.
-const FAR: &str = "children.1";
+/// How long a mirror job may take to finish after it is cancelled or completed.
+const JOB_FINISH_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The replica's child name in the quorum node.
+const REPLICA_CHILD: &str = "children.1";
 
-/// How the copy of a disk is doing.
+/// The state of a disk's replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MirrorState {
-    /// There is none. The guest writes to this machine's file alone.
-    Alone,
-    /// So many percent are there.
-    Filling(u8),
-    /// All of it is there, and what the guest writes.
-    Filled,
-    /// Nothing is acknowledged that is not in both.
-    Joined,
-    /// It has failed, or something was left half done. QEMU pauses the guest on its next write.
+    /// There is no replica, and the guest writes only to the local file.
+    Unmirrored,
+    /// The initial copy is in progress, with the percentage done.
+    Syncing(u8),
+    /// The initial copy is complete, and the mirror job forwards new writes.
+    Synced,
+    /// Writes are acknowledged only after both nodes have them.
+    Active,
+    /// The replica has failed, or a change was interrupted. QEMU pauses the guest on its next write.
     Failed,
 }
 
-/// An open connection to the copy of a disk, and the key that opens that.
+/// A connection to a replica's NBD export, and its pre-shared key.
 #[derive(Debug)]
 pub(crate) struct MirrorTarget {
     pub(crate) connection: OwnedFd,
@@ -51,243 +53,265 @@ pub(crate) struct MirrorTarget {
 }
 
 impl Guest {
-    /// How the copies of all disks are doing that the guest writes.
-    pub(crate) async fn pairs(&self) -> Result<BTreeMap<Uuid, MirrorState>, HypervisorError> {
-        let (nodes, jobs) =
-            (self.monitor().ask(Nodes::all()).await?, self.monitor().ask(QueryJobs {}).await?);
-        let failed = self.monitor().failed().borrow().clone();
-        let pair = |disk: Uuid| {
-            let has = |part: Part| nodes.iter().any(|node| node.name == part.name(disk));
+    /// Returns the mirror state of each writable disk.
+    pub(crate) async fn mirror_states(&self) -> Result<BTreeMap<Uuid, MirrorState>, HypervisorError> {
+        let nodes = self.monitor().execute(QueryBlockNodes::all()).await?;
+        let jobs = self.monitor().execute(QueryJobs {}).await?;
+        let failed = self.monitor().failed_nodes().borrow().clone();
+        let state_of = |disk: Uuid| {
+            let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
             let job = jobs.iter().find(|job| job.id == parts::job_name(disk));
             match job.map(|job| (job.status, percent(job.current_progress, job.total_progress))) {
-                _ if has(Part::Wall) || failed.contains(&Part::Far.name(disk)) => MirrorState::Failed,
-                Some((JobStatus::Ready | JobStatus::Standby, _)) => MirrorState::Filled,
+                _ if has(BlockRole::Barrier) || failed.contains(&BlockRole::Replica.name(disk)) => {
+                    MirrorState::Failed
+                }
+                Some((JobStatus::Ready | JobStatus::Standby, _)) => MirrorState::Synced,
                 Some((JobStatus::Created | JobStatus::Running | JobStatus::Paused, done)) => {
-                    MirrorState::Filling(done)
+                    MirrorState::Syncing(done)
                 }
                 Some(_ended) => MirrorState::Failed,
-                None if has(Part::Both) => MirrorState::Joined,
-                None if has(Part::Far) => MirrorState::Failed,
-                None => MirrorState::Alone,
+                None if has(BlockRole::Quorum) => MirrorState::Active,
+                None if has(BlockRole::Replica) => MirrorState::Failed,
+                None => MirrorState::Unmirrored,
             }
         };
-        let written = self.order().disks.iter().filter(|disk| disk.is_written());
-        Ok(written.map(|disk| (disk.id, pair(disk.id))).collect())
+        let writable = self.spec().disks.iter().filter(|disk| disk.is_writable_volume());
+        Ok(writable.map(|disk| (disk.id, state_of(disk.id))).collect())
     }
 
-    /// Waits until a copy has failed.
-    pub(crate) async fn has_torn(&self) {
-        let mut failed = self.monitor().failed();
-        // Nobody says so any more when its process has ended.
+    /// Waits until a replica fails.
+    pub(crate) async fn wait_for_mirror_failure(&self) {
+        let mut failed = self.monitor().failed_nodes();
+        // The channel closes only when the monitor is gone.
         drop(failed.wait_for(|failed| !failed.is_empty()).await);
     }
 
-    /// Begins to fill the copy of a disk, while the guest runs.
-    pub(crate) async fn fill(&self, disk: Uuid, way: MirrorTarget) -> Result<(), HypervisorError> {
-        let _alone = self.change().await;
-        self.connect(disk, way).await?;
-        let fill = BlockdevMirror {
+    /// Starts the initial copy to a replica while the guest runs.
+    pub(crate) async fn start_mirror_sync(
+        &self,
+        disk: Uuid,
+        target: MirrorTarget,
+    ) -> Result<(), HypervisorError> {
+        let _guard = self.lock_devices().await;
+        self.open_replica(disk, target).await?;
+        let mirror_job = BlockdevMirror {
             job_id: parts::job_name(disk),
             device: parts::node_name(disk),
-            target: Part::Far.name(disk),
+            target: BlockRole::Replica.name(disk),
             sync: "full",
             copy_mode: "write-blocking",
             on_target_error: "report",
             auto_dismiss: false,
         };
-        self.monitor().ask(fill).await?;
+        self.monitor().execute(mirror_job).await?;
         Ok(())
     }
 
-    /// From now on, nothing is acknowledged that is not in the copy of a disk as well. It is filled, or there is a way to one that is the same already.
-    /// The guest stands for some milliseconds.
-    pub(crate) async fn join(&self, disk: Uuid, way: Option<MirrorTarget>) -> Result<(), HypervisorError> {
-        let _alone = self.change().await;
+    /// Switches a disk to synchronous mirroring, pausing the guest for a few milliseconds. Either the initial
+    /// copy must be complete, or `target` must be a replica that is already identical.
+    pub(crate) async fn activate_mirror(
+        &self,
+        disk: Uuid,
+        target: Option<MirrorTarget>,
+    ) -> Result<(), HypervisorError> {
+        let _guard = self.lock_devices().await;
         let monitor = self.monitor();
-        let ran = monitor.halt().await?;
-        let joined = async {
-            match way {
-                Some(way) => self.connect(disk, way).await?,
-                None => monitor.end_filling(disk).await?,
+        let was_running = monitor.pause_if_running().await?;
+        let activation = async {
+            match target {
+                Some(target) => self.open_replica(disk, target).await?,
+                None => monitor.complete_mirror_job(disk).await?,
             }
-            monitor.rebuild(disk, Part::Both).await
+            monitor.switch_backend(disk, BlockRole::Quorum).await
         };
-        let joined = joined.await;
-        if joined.is_err() {
-            monitor.rebuild(disk, Part::Own).await?;
-            monitor.forget_far(disk).await?;
+        let result = activation.await;
+        if result.is_err() {
+            monitor.switch_backend(disk, BlockRole::Local).await?;
+            monitor.close_replica(disk).await?;
         }
-        monitor.go_on(ran).await?;
-        joined
+        monitor.resume_if(was_running).await?;
+        result
     }
 
-    /// From now on, the guest writes to this machine's file alone. Everybody knows already that the copy does not count any more. A guest that has been
-    /// stopped by that stands still after this.
-    pub(crate) async fn part(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        let _alone = self.change().await;
+    /// Detaches a disk's replica. The records must already show it as out of sync. A guest that was paused by
+    /// the replica's failure stays paused.
+    pub(crate) async fn detach_mirror(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        let _guard = self.lock_devices().await;
         let monitor = self.monitor();
-        let ran = monitor.halt().await?;
-        monitor.stop_filling(disk).await?;
-        monitor.void(disk).await?;
-        monitor.rebuild(disk, Part::Own).await?;
-        monitor.forget_far(disk).await?;
-        monitor.go_on(ran).await
+        let was_running = monitor.pause_if_running().await?;
+        monitor.cancel_mirror_job(disk).await?;
+        monitor.replace_replica_with_null(disk).await?;
+        monitor.switch_backend(disk, BlockRole::Local).await?;
+        monitor.close_replica(disk).await?;
+        monitor.resume_if(was_running).await
     }
 
-    /// Takes the disks apart that are written twice, for what QEMU does with a file alone. The guest stands until they are [joined
-    /// again](Self::mend_pairs). Returns which ones they are, and whether the guest ran.
-    pub(super) async fn split_pairs(&self) -> Result<(Vec<Uuid>, bool), HypervisorError> {
-        let pairs = self.pairs().await?;
+    /// Temporarily removes mirroring, for QEMU operations that need a plain file. If any mirror was active,
+    /// the guest stays paused until [`Self::restore_mirrors`]. Returns those disks and whether the guest must
+    /// be resumed.
+    pub(super) async fn suspend_mirrors(&self) -> Result<(Vec<Uuid>, bool), HypervisorError> {
+        let states = self.mirror_states().await?;
         for (disk, _) in
-            pairs.iter().filter(|(_, pair)| matches!(pair, MirrorState::Filling(_) | MirrorState::Filled))
+            states.iter().filter(|(_, state)| matches!(state, MirrorState::Syncing(_) | MirrorState::Synced))
         {
-            self.monitor().stop_filling(*disk).await?;
-            self.monitor().forget_far(*disk).await?;
+            self.monitor().cancel_mirror_job(*disk).await?;
+            self.monitor().close_replica(*disk).await?;
         }
-        let joined = pairs.into_iter().filter(|(_, pair)| *pair == MirrorState::Joined);
-        let joined: Vec<Uuid> = joined.map(|(disk, _)| disk).collect();
-        let ran = !joined.is_empty() && self.monitor().halt().await?;
-        for disk in &joined {
-            self.monitor().rebuild(*disk, Part::Own).await?;
+        let active = states.into_iter().filter(|(_, state)| *state == MirrorState::Active);
+        let active: Vec<Uuid> = active.map(|(disk, _)| disk).collect();
+        let was_running = !active.is_empty() && self.monitor().pause_if_running().await?;
+        for disk in &active {
+            self.monitor().switch_backend(*disk, BlockRole::Local).await?;
         }
-        Ok((joined, ran))
+        Ok((active, was_running))
     }
 
-    pub(super) async fn mend_pairs(&self, (joined, ran): (Vec<Uuid>, bool)) -> Result<(), HypervisorError> {
-        for disk in joined {
-            self.monitor().rebuild(disk, Part::Both).await?;
+    pub(super) async fn restore_mirrors(
+        &self,
+        (active, was_running): (Vec<Uuid>, bool),
+    ) -> Result<(), HypervisorError> {
+        for disk in active {
+            self.monitor().switch_backend(disk, BlockRole::Quorum).await?;
         }
-        self.monitor().go_on(ran).await
+        self.monitor().resume_if(was_running).await
     }
 
-    /// Opens the copy of a disk.
-    async fn connect(&self, disk: Uuid, way: MirrorTarget) -> Result<(), HypervisorError> {
+    /// Adds the NBD block node for a disk's replica.
+    async fn open_replica(&self, disk: Uuid, target: MirrorTarget) -> Result<(), HypervisorError> {
         let monitor = self.monitor();
-        // An earlier attempt may have come so far.
-        monitor.stop_filling(disk).await?;
-        monitor.forget_far(disk).await?;
-        let key = key_folder(self.folder().path(), &way.key)?;
-        let AddfdInfo { fd, fdset_id } = monitor.hand(AddFd {}, key).await?;
-        let known = monitor.ask(AddObject(parts::key(disk, fd))).await;
-        // It has read the key.
-        monitor.ask(RemoveFd { fdset_id }).await?;
-        known?;
-        let fdname = Part::Far.name(disk);
-        monitor.hand(Getfd { fdname: fdname.clone() }, way.connection).await?;
-        monitor.ask(AddNode(parts::far(disk, &fdname))).await?;
+        // Clean up after any earlier attempt.
+        monitor.cancel_mirror_job(disk).await?;
+        monitor.close_replica(disk).await?;
+        let key = create_key_dir(self.dir().path(), &target.key)?;
+        let AddfdInfo { fd, fdset_id } = monitor.execute_with_fd(AddFd {}, key).await?;
+        let added = monitor.execute(AddObject(parts::psk_credentials(disk, fd))).await;
+        // QEMU has read the key by now.
+        monitor.execute(RemoveFd { fdset_id }).await?;
+        added?;
+        let fdname = BlockRole::Replica.name(disk);
+        monitor.execute_with_fd(Getfd { fdname: fdname.clone() }, target.connection).await?;
+        monitor.execute(AddNode(parts::replica_node(disk, &fdname))).await?;
         Ok(())
     }
 }
 
 impl Monitor {
-    /// Stops the processors; returns whether they ran.
-    async fn halt(&self) -> Result<bool, HypervisorError> {
-        let status = self.ask(QueryStatus {}).await?;
+    /// Pauses the vCPUs and returns whether they were running.
+    async fn pause_if_running(&self) -> Result<bool, HypervisorError> {
+        let status = self.execute(QueryStatus {}).await?;
         if status.running {
-            self.ask(Stop {}).await?;
+            self.execute(Stop {}).await?;
         }
         Ok(status.running)
     }
 
-    async fn go_on(&self, ran: bool) -> Result<(), HypervisorError> {
-        if ran {
-            self.ask(Cont {}).await?;
+    async fn resume_if(&self, was_running: bool) -> Result<(), HypervisorError> {
+        if was_running {
+            self.execute(Cont {}).await?;
         }
         Ok(())
     }
 
-    /// Makes a disk of its own file alone, or of both. The processors stand, and what was there before is closed.
-    async fn rebuild(&self, disk: Uuid, below: Part) -> Result<(), HypervisorError> {
-        let (nodes, top) = (self.ask(Nodes::all()).await?, parts::node_name(disk));
-        let has = |part: Part| nodes.iter().any(|node| node.name == part.name(disk));
+    /// Puts the local file or the quorum under a disk's top node, and deletes any previous quorum. The guest
+    /// must be paused.
+    async fn switch_backend(&self, disk: Uuid, backend: BlockRole) -> Result<(), HypervisorError> {
+        let nodes = self.execute(QueryBlockNodes::all()).await?;
+        let top = parts::node_name(disk);
+        let has = |part: BlockRole| nodes.iter().any(|node| node.name == part.name(disk));
         let bytes = nodes.iter().find(|node| node.name == top).map_or(0, |node| node.bytes());
-        if !has(Part::Wall) {
-            self.ask(AddNode(parts::wall(disk, bytes))).await?;
+        if !has(BlockRole::Barrier) {
+            self.execute(AddNode(parts::barrier_node(disk, bytes))).await?;
         }
-        self.ask(Reopen::as_said(parts::top(disk, Part::Wall))).await?;
-        if has(Part::Both) {
-            self.ask(BlockdevDel { node_name: Part::Both.name(disk) }).await?;
+        self.execute(Reopen::with_options(parts::top_node(disk, BlockRole::Barrier))).await?;
+        if has(BlockRole::Quorum) {
+            self.execute(BlockdevDel { node_name: BlockRole::Quorum.name(disk) }).await?;
         }
-        if below == Part::Both {
-            self.ask(AddNode(parts::both(disk))).await?;
+        if backend == BlockRole::Quorum {
+            self.execute(AddNode(parts::quorum_node(disk))).await?;
         }
-        self.ask(Reopen::as_said(parts::top(disk, below))).await?;
-        self.ask(BlockdevDel { node_name: Part::Wall.name(disk) }).await?;
+        self.execute(Reopen::with_options(parts::top_node(disk, backend))).await?;
+        self.execute(BlockdevDel { node_name: BlockRole::Barrier.name(disk) }).await?;
         Ok(())
     }
 
-    /// Puts nothing in place of a copy that may have failed: what is behind a disk can be exchanged only when it can be flushed.
-    async fn void(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        let nodes = self.ask(Nodes::all()).await?;
-        let Some(both) = nodes.iter().find(|node| node.name == Part::Both.name(disk)) else { return Ok(()) };
-        let change = |node: Option<Part>, child: Option<&str>| XBlockdevChange {
-            parent: Part::Both.name(disk),
+    /// Replaces a possibly failed replica with a null node, because a backend can only be switched if it can
+    /// be flushed.
+    async fn replace_replica_with_null(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        let nodes = self.execute(QueryBlockNodes::all()).await?;
+        let Some(quorum) = nodes.iter().find(|node| node.name == BlockRole::Quorum.name(disk)) else {
+            return Ok(());
+        };
+        let change = |node: Option<BlockRole>, child: Option<&str>| XBlockdevChange {
+            parent: BlockRole::Quorum.name(disk),
             node: node.map(|part| part.name(disk)),
             child: child.map(str::to_owned),
         };
-        // An earlier attempt may have come to any point of this. Whether it is done shows when the disk is flushed.
-        drop(self.ask(AddNode(parts::void(disk, both.bytes()))).await);
-        drop(self.ask(change(Some(Part::Void), None)).await);
-        drop(self.ask(change(None, Some(FAR))).await);
+        // Ignore errors, because an earlier attempt may have done any of these steps. A real failure surfaces
+        // at the flush.
+        drop(self.execute(AddNode(parts::null_node(disk, quorum.bytes()))).await);
+        drop(self.execute(change(Some(BlockRole::Null), None)).await);
+        drop(self.execute(change(None, Some(REPLICA_CHILD))).await);
         Ok(())
     }
 
-    /// Ends the filling of a copy that is filled, while the processors stand. On return, its machine has all of it on its disk.
-    async fn end_filling(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        self.ask(BlockJobCancel { device: parts::job_name(disk), force: false }).await?;
-        let error = self.dismiss(disk).await?;
-        error.map_or(Ok(()), |why| Err(HypervisorError::Copy(why)))
+    /// Completes a synchronized mirror job while the guest is paused. On return, all data is durable on the
+    /// replica's node.
+    async fn complete_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        self.execute(BlockJobCancel { device: parts::job_name(disk), force: false }).await?;
+        let error = self.dismiss_mirror_job(disk).await?;
+        error.map_or(Ok(()), |reason| Err(HypervisorError::Mirror(reason)))
     }
 
-    /// Gives up filling a copy, if it is being filled.
-    pub(super) async fn stop_filling(&self, disk: Uuid) -> Result<(), HypervisorError> {
+    /// Cancels a disk's mirror job, if it has one.
+    pub(super) async fn cancel_mirror_job(&self, disk: Uuid) -> Result<(), HypervisorError> {
         let device = parts::job_name(disk);
-        if self.ask(QueryJobs {}).await?.iter().any(|job| job.id == device) {
-            // It may have ended by itself.
-            drop(self.ask(BlockJobCancel { device, force: true }).await);
-            self.dismiss(disk).await?;
+        if self.execute(QueryJobs {}).await?.iter().any(|job| job.id == device) {
+            // The job may already have finished.
+            drop(self.execute(BlockJobCancel { device, force: true }).await);
+            self.dismiss_mirror_job(disk).await?;
         }
         Ok(())
     }
 
-    /// Waits until what fills a copy has ended, and forgets it. Returns why it has failed, if it has.
-    async fn dismiss(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
-        let (id, begin) = (parts::job_name(disk), Instant::now());
-        while begin.elapsed() < FILLED_WITHIN {
-            let jobs = self.ask(QueryJobs {}).await?;
+    /// Waits for a mirror job to conclude and dismisses it. Returns the job's error, if any.
+    async fn dismiss_mirror_job(&self, disk: Uuid) -> Result<Option<String>, HypervisorError> {
+        let id = parts::job_name(disk);
+        let start = Instant::now();
+        while start.elapsed() < JOB_FINISH_TIMEOUT {
+            let jobs = self.execute(QueryJobs {}).await?;
             let Some(job) = jobs.into_iter().find(|job| job.id == id) else { return Ok(None) };
             if job.status == JobStatus::Concluded {
-                self.ask(JobDismiss { id }).await?;
+                self.execute(JobDismiss { id }).await?;
                 return Ok(job.error);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
-        Err(HypervisorError::Silent(FILLED_WITHIN))
+        Err(HypervisorError::MonitorTimeout(JOB_FINISH_TIMEOUT))
     }
 
-    /// Closes the copy of a disk, which nothing is made of any more.
-    async fn forget_far(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        let known = self.ask(Nodes::all()).await?;
-        for node_name in [Part::Far, Part::Void].map(|part| part.name(disk)) {
-            if known.iter().any(|node| node.name == node_name) {
-                self.ask(BlockdevDel { node_name }).await?;
+    /// Deletes a replica's block nodes, which must no longer be in use.
+    async fn close_replica(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        let nodes = self.execute(QueryBlockNodes::all()).await?;
+        for node_name in [BlockRole::Replica, BlockRole::Null].map(|part| part.name(disk)) {
+            if nodes.iter().any(|node| node.name == node_name) {
+                self.execute(BlockdevDel { node_name }).await?;
             }
         }
-        self.forget_key(disk).await
+        self.delete_replica_key(disk).await
     }
 
-    /// Forgets who writes to a copy, and that it has failed.
-    pub(super) async fn forget_key(&self, disk: Uuid) -> Result<(), HypervisorError> {
-        self.forget_failure(&Part::Far.name(disk));
-        match self.ask(ObjectDel { id: parts::key_name(disk) }).await {
-            // There is none.
-            Ok(_) | Err(HypervisorError::Refused(..)) => Ok(()),
-            Err(problem) => Err(problem),
+    /// Deletes a replica's TLS credentials and clears its failure flag.
+    pub(super) async fn delete_replica_key(&self, disk: Uuid) -> Result<(), HypervisorError> {
+        self.clear_failure(&BlockRole::Replica.name(disk));
+        match self.execute(ObjectDel { id: parts::key_name(disk) }).await {
+            // QEMU rejects the command if the object does not exist.
+            Ok(_) | Err(HypervisorError::CommandFailed(..)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 }
 
-fn percent(done: i64, all: i64) -> u8 {
-    let percent = done.max(0).saturating_mul(100) / all.max(1);
+fn percent(done: i64, total: i64) -> u8 {
+    let percent = done.max(0).saturating_mul(100) / total.max(1);
     u8::try_from(percent.min(100)).unwrap_or(100)
 }

@@ -20,51 +20,51 @@ use tokio::{
 
 use super::{
     error::HypervisorError,
-    folder::{Folder, MONITOR},
+    folder::{GuestDir, MONITOR},
     qmp::{DeviceDeleted, Getfd, QmpCapabilities, QuorumReportBad},
-    wire::{self, Wire},
+    wire::{self, LineSocket},
 };
 
-/// How long QEMU may take to say that it is there. An earlier process may have the connection for a moment.
-const MEET_WITHIN: Duration = Duration::from_secs(30);
-/// How long it may take to answer. It writes what a disk has in memory before it takes a snapshot.
-const ANSWER_WITHIN: Duration = Duration::from_secs(60);
-/// Commands that wait at the same time.
+/// The timeout for QEMU's greeting. The previous process may briefly still hold the connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Allows for slow commands such as snapshots, which first flush the disks.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The capacity of the command queue.
 const COMMANDS_MAX: usize = 16;
-/// Devices that have gone, and that nobody has noticed yet.
-const GONE_MAX: usize = 64;
-/// Of an answer.
+/// The capacity of the queue of `DEVICE_DELETED` events.
+const DELETED_EVENTS_MAX: usize = 64;
+/// The maximum size of one message from QEMU.
 const LINE_BYTES_MAX: usize = 4 << 20;
-/// Before a process that did not take a connection, or has lost it, is tried again.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
-/// Copies that have failed, and the length of a name: no guest has more, and no name of ours is longer.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
+/// Bounds on the number of failed block nodes and the length of names in events. A well-behaved QEMU stays
+/// below both.
 const FAILED_MAX: usize = 64;
 const NAME_BYTES_MAX: usize = 64;
 
-/// A way to the process of a guest. Clones are of the same.
+/// A handle to a guest's QMP connection, shared between clones.
 #[derive(Debug, Clone)]
 pub(super) struct Monitor {
     commands: mpsc::Sender<Request>,
-    said: Said,
+    events: EventChannels,
 }
 
-/// What QEMU has said unasked, as far as somebody wants to know it.
+/// The channels that publish relevant QMP events.
 #[derive(Debug, Clone)]
-struct Said {
-    /// Names of devices that the guest has let go of.
-    gone: broadcast::Sender<String>,
-    /// Names of what could not be written, of disks that are written twice.
-    failed: watch::Sender<BTreeSet<String>>,
+struct EventChannels {
+    /// The IDs of devices that the guest has released.
+    deleted_devices: broadcast::Sender<String>,
+    /// The block nodes of mirrored disks that have reported an I/O error.
+    failed_nodes: watch::Sender<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
 struct Request {
     line: Vec<u8>,
     file: Option<OwnedFd>,
-    answer: oneshot::Sender<Vec<u8>>,
+    reply_sender: oneshot::Sender<Vec<u8>>,
 }
 
-/// What QEMU says unasked.
+/// An asynchronous QMP event.
 #[derive(Debug, Deserialize)]
 struct Event {
     event: String,
@@ -73,42 +73,46 @@ struct Event {
 }
 
 impl Monitor {
-    /// The way to a process that listens. It is open as long as `tasks` are.
-    pub(super) async fn open(folder: &Arc<Folder>, tasks: &mut JoinSet<()>) -> Result<Self, HypervisorError> {
-        let wire = meet(folder).await?;
-        let (commands, received) = mpsc::channel(COMMANDS_MAX);
-        let said = Said::default();
-        tasks.spawn(serve(Arc::clone(folder), wire, received, said.clone()));
-        Ok(Self { commands, said })
+    /// Connects to a guest's QMP socket. The connection stays open until `tasks` is dropped.
+    pub(super) async fn open(dir: &Arc<GuestDir>, tasks: &mut JoinSet<()>) -> Result<Self, HypervisorError> {
+        let wire = connect_qmp(dir).await?;
+        let (commands, receiver) = mpsc::channel(COMMANDS_MAX);
+        let events = EventChannels::default();
+        tasks.spawn(serve(Arc::clone(dir), wire, receiver, events.clone()));
+        Ok(Self { commands, events })
     }
 
-    /// The way to a process that has ended.
+    /// Returns a monitor for an exited guest, on which every command fails.
     pub(super) fn closed() -> Self {
-        Self { commands: mpsc::channel(1).0, said: Said::default() }
+        Self { commands: mpsc::channel(1).0, events: EventChannels::default() }
     }
 
-    pub(super) async fn ask<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
+    pub(super) async fn execute<C: Command>(&self, command: C) -> Result<C::Ok, HypervisorError> {
         self.exchange(command, None).await
     }
 
-    /// The same, with an open file.
-    pub(super) async fn hand<C: Command>(&self, command: C, file: OwnedFd) -> Result<C::Ok, HypervisorError> {
+    /// Executes a command and passes a file descriptor with it.
+    pub(super) async fn execute_with_fd<C: Command>(
+        &self,
+        command: C,
+        file: OwnedFd,
+    ) -> Result<C::Ok, HypervisorError> {
         self.exchange(command, Some(file)).await
     }
 
-    /// The same for a command whose typed form would be long, or differs between versions of QEMU.
+    /// Executes an untyped command, for those whose schema is large or differs between QEMU versions.
     pub(super) async fn call(&self, name: &'static str, arguments: Value) -> Result<Value, HypervisorError> {
         let line = format!("{}\n", json!({ "execute": name, "arguments": arguments }));
-        let answer: qapi_spec::Response<Value> =
+        let response: qapi_spec::Response<Value> =
             serde_json::from_slice(&self.send(line.into_bytes(), None).await?)?;
-        answer.result().map_err(|error| HypervisorError::Refused(name, error))
+        response.result().map_err(|error| HypervisorError::CommandFailed(name, error))
     }
 
     /// Gives QEMU one end of a new connection under a name, and returns the other.
     pub(super) async fn socket(&self, name: &str) -> Result<UnixStream, HypervisorError> {
-        let (own, other) = UnixStream::pair()?;
-        self.hand(Getfd { fdname: name.to_owned() }, other.into_std()?.into()).await?;
-        Ok(own)
+        let (local, remote) = UnixStream::pair()?;
+        self.execute_with_fd(Getfd { fdname: name.to_owned() }, remote.into_std()?.into()).await?;
+        Ok(local)
     }
 
     async fn exchange<C: Command>(
@@ -116,99 +120,105 @@ impl Monitor {
         command: C,
         file: Option<OwnedFd>,
     ) -> Result<C::Ok, HypervisorError> {
-        let line = self.send(wire::line(command)?, file).await?;
-        wire::answer::<C>(&line)?.map_err(|error| HypervisorError::Refused(C::NAME, error))
+        let line = self.send(wire::encode_command(command)?, file).await?;
+        wire::decode_reply::<C>(&line)?.map_err(|error| HypervisorError::CommandFailed(C::NAME, error))
     }
 
     async fn send(&self, line: Vec<u8>, file: Option<OwnedFd>) -> Result<Vec<u8>, HypervisorError> {
-        let (answer, answered) = oneshot::channel();
-        let request = Request { line, file, answer };
-        let answered = async {
+        let (reply_sender, reply_receiver) = oneshot::channel();
+        let request = Request { line, file, reply_sender };
+        let round_trip = async {
             self.commands.send(request).await.ok()?;
-            answered.await.ok()
+            reply_receiver.await.ok()
         };
-        let answered = timeout(ANSWER_WITHIN, answered).await;
-        answered.map_err(|_elapsed| HypervisorError::Silent(ANSWER_WITHIN))?.ok_or(HypervisorError::Ended)
+        let reply = timeout(COMMAND_TIMEOUT, round_trip).await;
+        reply
+            .map_err(|_elapsed| HypervisorError::MonitorTimeout(COMMAND_TIMEOUT))?
+            .ok_or(HypervisorError::Exited)
     }
 
-    /// Waits until nobody says anything any more.
-    pub(super) async fn is_over(&self) {
+    /// Waits until the connection has closed permanently.
+    pub(super) async fn wait_until_closed(&self) {
         self.commands.closed().await;
     }
 
-    /// Names of devices that the guest lets go of from now on.
-    pub(super) fn gone(&self) -> broadcast::Receiver<String> {
-        self.said.gone.subscribe()
+    /// Subscribes to the IDs of devices that the guest releases.
+    pub(super) fn deleted_devices(&self) -> broadcast::Receiver<String> {
+        self.events.deleted_devices.subscribe()
     }
 
-    /// Names of what could not be written, of disks that are written twice.
-    pub(super) fn failed(&self) -> watch::Receiver<BTreeSet<String>> {
-        self.said.failed.subscribe()
+    /// Watches the set of mirror block nodes that have reported an I/O error.
+    pub(super) fn failed_nodes(&self) -> watch::Receiver<BTreeSet<String>> {
+        self.events.failed_nodes.subscribe()
     }
 
-    /// Something that had failed is not there any more.
-    pub(super) fn forget_failure(&self, name: &str) {
-        self.said.failed.send_if_modified(|failed| failed.remove(name));
+    /// Clears the failure of a block node that has been deleted.
+    pub(super) fn clear_failure(&self, name: &str) {
+        self.events.failed_nodes.send_if_modified(|failed| failed.remove(name));
     }
 }
 
-impl Default for Said {
+impl Default for EventChannels {
     fn default() -> Self {
-        Self { gone: broadcast::channel(GONE_MAX).0, failed: watch::Sender::default() }
+        Self {
+            deleted_devices: broadcast::channel(DELETED_EVENTS_MAX).0,
+            failed_nodes: watch::Sender::default(),
+        }
     }
 }
 
-impl Said {
-    fn take(&self, event: Event) {
+impl EventChannels {
+    fn publish(&self, event: Event) {
         if event.event == "DEVICE_DELETED" {
             let deleted = serde_json::from_value::<DeviceDeleted>(event.data).ok();
             let device = deleted.and_then(|deleted| deleted.device);
             if let Some(device) = device.filter(|name| name.len() <= NAME_BYTES_MAX) {
-                // Mostly, nobody waits for that.
-                drop(self.gone.send(device));
+                // There is usually no subscriber.
+                drop(self.deleted_devices.send(device));
             }
         } else if event.event == "QUORUM_REPORT_BAD"
             && let Ok(report) = serde_json::from_value::<QuorumReportBad>(event.data)
             && report.node_name.len() <= NAME_BYTES_MAX
         {
-            self.failed
+            self.failed_nodes
                 .send_if_modified(|failed| failed.len() < FAILED_MAX && failed.insert(report.node_name));
         }
     }
 }
 
-/// Connects to a guest's process, and waits until it is ready for commands.
+/// Connects to QEMU and completes the QMP handshake.
 ///
-/// # Errors
-/// [`HypervisorError::Ended`] only if nobody is there any more: whoever hears that ends what is left of the guest.
-async fn meet(folder: &Folder) -> Result<Wire, HypervisorError> {
-    let met = async {
-        let mut wire = Wire::new(reach(folder).await?, LINE_BYTES_MAX);
-        let _greeting = wire.next().await?;
-        wire.send(&wire::line(QmpCapabilities {})?, None).await?;
-        while hear(&wire.next().await?).is_some() {}
+/// Returns [`HypervisorError::Exited`] only if the socket has no peer, because callers react by killing the
+/// guest's remaining processes.
+async fn connect_qmp(dir: &GuestDir) -> Result<LineSocket, HypervisorError> {
+    let handshake = async {
+        let mut wire = LineSocket::new(connect_socket(dir).await?, LINE_BYTES_MAX);
+        let _greeting = wire.read_line().await?;
+        wire.send(&wire::encode_command(QmpCapabilities {})?, None).await?;
+        while parse_event(&wire.read_line().await?).is_some() {}
         Ok::<_, io::Error>(wire)
     };
-    match timeout(MEET_WITHIN, met).await {
+    match timeout(CONNECT_TIMEOUT, handshake).await {
         Ok(Ok(wire)) => Ok(wire),
-        Ok(Err(error)) if is_end(&error) => Err(HypervisorError::Ended),
+        Ok(Err(error)) if is_peer_gone(&error) => Err(HypervisorError::Exited),
         Ok(Err(error)) => Err(error.into()),
-        Err(_elapsed) => Err(HypervisorError::Silent(MEET_WITHIN)),
+        Err(_elapsed) => Err(HypervisorError::MonitorTimeout(CONNECT_TIMEOUT)),
     }
 }
 
-/// Connects as soon as there is room: two may wait until QEMU takes them, also those who have given up, and it takes nobody while its disk is slow.
-async fn reach(folder: &Folder) -> io::Result<UnixStream> {
+/// Connects, retrying while the listen backlog is full. It holds two connections, including abandoned ones,
+/// and QEMU accepts none while blocked on a slow disk.
+async fn connect_socket(dir: &GuestDir) -> io::Result<UnixStream> {
     loop {
-        match folder.connect(MONITOR).await {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(AGAIN_AFTER).await,
-            reached => return reached,
+        match dir.connect(MONITOR).await {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RECONNECT_DELAY).await,
+            result => return result,
         }
     }
 }
 
-/// Whether nobody is at the other end any more. This process may also have too many files open, or no memory.
-fn is_end(error: &io::Error) -> bool {
+/// Whether the peer is gone, as opposed to a local failure such as running out of descriptors or memory.
+fn is_peer_gone(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::NotFound
@@ -219,55 +229,64 @@ fn is_end(error: &io::Error) -> bool {
     )
 }
 
-/// Passes commands on, as long as somebody has some and there is somebody to take them.
-async fn serve(folder: Arc<Folder>, mut wire: Wire, mut commands: mpsc::Receiver<Request>, said: Said) {
-    while let Err(error) = pass_on(&mut wire, &mut commands, &said).await {
+/// Runs commands, reconnecting as needed, until all handles are dropped or QEMU exits.
+async fn serve(
+    dir: Arc<GuestDir>,
+    mut wire: LineSocket,
+    mut commands: mpsc::Receiver<Request>,
+    events: EventChannels,
+) {
+    while let Err(error) = run_commands(&mut wire, &mut commands, &events).await {
         wire = loop {
-            match meet(&folder).await {
-                Ok(new) => break new,
-                Err(HypervisorError::Ended) => return,
-                Err(_busy) => sleep(AGAIN_AFTER).await,
+            match connect_qmp(&dir).await {
+                Ok(reconnected) => break reconnected,
+                Err(HypervisorError::Exited) => return,
+                Err(_busy) => sleep(RECONNECT_DELAY).await,
             }
         };
-        tracing::warn!(folder = %folder.path().display(), %error, "the connection to a guest's process was lost for a moment");
-        // One that hangs up again and again keeps nobody busy.
-        sleep(AGAIN_AFTER).await;
+        tracing::warn!(folder = %dir.path().display(), %error, "the connection to a guest's process was lost for a moment");
+        // Avoid a busy loop if QEMU keeps disconnecting.
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
-async fn pass_on(wire: &mut Wire, commands: &mut mpsc::Receiver<Request>, said: &Said) -> io::Result<()> {
+async fn run_commands(
+    wire: &mut LineSocket,
+    commands: &mut mpsc::Receiver<Request>,
+    events: &EventChannels,
+) -> io::Result<()> {
     loop {
-        let Request { line, file, answer } = tokio::select! {
+        let Request { line, file, reply_sender } = tokio::select! {
             request = commands.recv() => match request {
                 Some(request) => request,
                 None => return Ok(()),
             },
-            line = wire.next() => {
-                if let Some(event) = hear(&line?) {
-                    said.take(event);
+            line = wire.read_line() => {
+                if let Some(event) = parse_event(&line?) {
+                    events.publish(event);
                 }
                 continue;
             }
         };
-        if answer.is_closed() {
-            // Whoever has asked has given up, and may have wanted something else since.
+        if reply_sender.is_closed() {
+            // Skip cancelled commands, which the caller may have superseded.
             continue;
         }
         wire.send(&line, file.as_ref()).await?;
-        let answered = loop {
-            let line = wire.next().await?;
-            match hear(&line) {
-                Some(event) => said.take(event),
+        let reply = loop {
+            let line = wire.read_line().await?;
+            match parse_event(&line) {
+                Some(event) => events.publish(event),
                 None => break line,
             }
         };
-        // Whoever has asked may have stopped waiting.
-        drop(answer.send(answered));
+        // The caller may have stopped waiting.
+        drop(reply_sender.send(reply));
     }
 }
 
-/// What a line tells unasked; `None`: it is an answer.
-fn hear(line: &[u8]) -> Option<Event> {
+/// Parses a line as an event. Returns `None` for a command's reply.
+fn parse_event(line: &[u8]) -> Option<Event> {
     serde_json::from_slice(line).ok()
 }
 

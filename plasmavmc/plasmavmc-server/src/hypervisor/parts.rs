@@ -1,15 +1,16 @@
-//! Disks and network interfaces as QEMU is told of them: on its command line and while it runs by the same words. Pure.
+//! JSON definitions of QEMU block nodes and devices, shared by the command line and hot-plugging. Pure.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::guest_spec::{Disk, Format, Nic};
 
-/// What copies are called where they are, and whoever writes to them.
-pub(super) const EXPORT: &str = "disk";
-pub(super) const WRITER: &str = "owner";
+/// The NBD export name of a replica.
+pub(super) const NBD_EXPORT_NAME: &str = "disk";
+/// The TLS-PSK user name of a replica's writer.
+pub(super) const PSK_USERNAME: &str = "owner";
 
-/// Names of devices that can go. What they are made of has names of its own.
+/// Returns the QEMU ID of a disk's device. Its block nodes have separate names.
 pub(super) fn disk_name(id: Uuid) -> String {
     format!("disk-{id}")
 }
@@ -21,146 +22,152 @@ pub(super) fn nic_name(port: Uuid) -> String {
 /// The thread that serves all virtio disks.
 pub(super) const IO_THREAD: &str = "io";
 
-/// The limits of all disks: none.
+/// The throttle group of all disks, which sets no limits.
 pub(super) const UNLIMITED: &str = "unlimited";
 
-/// What is behind a network interface.
-pub(super) fn link_name(port: Uuid) -> String {
+/// Returns the ID of an interface's network backend.
+pub(super) fn netdev_name(port: Uuid) -> String {
     format!("link-{port}")
 }
 
-/// What is behind a disk. A name may have 31 characters, so the first 8 bits of the id are not in it, which change every 35 years.
+/// Returns the name of a disk's top block node. Names are limited to 31 characters, so the UUID's first 8
+/// bits, which change every 35 years, are dropped.
 pub(super) fn node_name(disk: Uuid) -> String {
     format!("d{:030x}", disk.as_u128() & (u128::MAX >> 8))
 }
 
-/// What else may be behind a disk that the guest writes.
+/// The block nodes that can be under a writable disk's top node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Part {
-    /// The file of this machine.
-    Own,
-    /// The copy at another machine.
-    Far,
-    /// Both of them: each write goes to both, and fails if one does.
-    Both,
-    /// Nothing. Whoever writes here fails.
-    Wall,
-    /// Nothing, and nobody notices.
-    Void,
+pub(super) enum BlockRole {
+    /// The file on this node.
+    Local,
+    /// The replica on another node, over NBD.
+    Replica,
+    /// Sends each write to both the local file and the replica, and fails if either does.
+    Quorum,
+    /// A placeholder that fails all reads and writes.
+    Barrier,
+    /// A placeholder that silently discards writes.
+    Null,
 }
 
-impl Part {
-    /// All of them, each before what it is made of.
-    pub(super) const ALL: [Self; 5] = [Self::Both, Self::Wall, Self::Own, Self::Far, Self::Void];
+impl BlockRole {
+    /// All roles, with parents before their children.
+    pub(super) const ALL: [Self; 5] = [Self::Quorum, Self::Barrier, Self::Local, Self::Replica, Self::Null];
 
     pub(super) fn name(self, disk: Uuid) -> String {
         let letter = match self {
-            Self::Own => 'o',
-            Self::Far => 'f',
-            Self::Both => 'b',
-            Self::Wall => 'w',
-            Self::Void => 'v',
+            Self::Local => 'o',
+            Self::Replica => 'f',
+            Self::Quorum => 'b',
+            Self::Barrier => 'w',
+            Self::Null => 'v',
         };
         format!("{letter}{:030x}", disk.as_u128() & (u128::MAX >> 8))
     }
 }
 
-/// What fills the copy of a disk.
+/// Returns the ID of a disk's mirror job.
 pub(super) fn job_name(disk: Uuid) -> String {
     format!("fill-{disk}")
 }
 
-/// By what the other machine knows who writes there.
+/// Returns the ID of the TLS credentials for a disk's replica.
 pub(super) fn key_name(disk: Uuid) -> String {
     format!("key-{disk}")
 }
 
-/// A port of its own for a device that can come and go.
-pub(super) fn seat_name(seat: u16) -> String {
-    format!("seat{seat}")
+/// Returns the ID of the PCIe root port for a hot-plug slot.
+pub(super) fn slot_name(slot: u16) -> String {
+    format!("seat{slot}")
 }
 
-/// The data of a disk, in open files: its own, and its base's. Each is made of those before it.
+/// Returns a disk's block nodes in creation order, given the fd set paths of its file and backing image.
 pub(super) fn nodes(disk: &Disk, file: &str, base: Option<&str>, is_direct: bool) -> Vec<Value> {
-    let base =
-        disk.base.as_ref().zip(base).map(|((_, format), file)| layer(*format, file, true, &Value::Null));
-    let mut node = layer(disk.format, file, disk.is_read_only, &base.unwrap_or_default());
-    if !disk.is_written() {
+    let base = disk
+        .base
+        .as_ref()
+        .zip(base)
+        .map(|((_, format), file)| format_node(*format, file, true, &Value::Null));
+    let mut node = format_node(disk.format, file, disk.is_read_only, &base.unwrap_or_default());
+    if !disk.is_writable_volume() {
         node["node-name"] = node_name(disk.id).into();
         return vec![node];
     }
     if is_direct {
         node["file"]["cache"] = json!({ "direct": true });
     }
-    node["node-name"] = Part::Own.name(disk.id).into();
-    vec![node, top(disk.id, Part::Own)]
+    node["node-name"] = BlockRole::Local.name(disk.id).into();
+    vec![node, top_node(disk.id, BlockRole::Local)]
 }
 
-/// What the guest's device knows of a disk that it writes. What is below can be exchanged while it runs.
+/// Returns the node that a writable disk's device uses. Its child can be replaced at run time.
 ///
-/// It is a filter: of any other driver, QEMU takes what comes from the disk's base for empty when it fills a copy.
-pub(super) fn top(disk: Uuid, below: Part) -> Value {
+/// It must be a filter: with any other driver, a mirror job treats data from the backing image as
+/// unallocated.
+pub(super) fn top_node(disk: Uuid, child: BlockRole) -> Value {
     json!({
         "driver": "throttle",
         "throttle-group": UNLIMITED,
         "node-name": node_name(disk),
         "discard": "unmap",
-        "file": below.name(disk),
+        "file": child.name(disk),
     })
 }
 
-/// Reads come from this machine's own file.
-pub(super) fn both(disk: Uuid) -> Value {
+/// Returns the quorum node, which reads from the local file.
+pub(super) fn quorum_node(disk: Uuid) -> Value {
     json!({
         "driver": "quorum",
-        "node-name": Part::Both.name(disk),
+        "node-name": BlockRole::Quorum.name(disk),
         "vote-threshold": 2,
         "read-pattern": "fifo",
-        "children": [Part::Own.name(disk), Part::Far.name(disk)],
+        "children": [BlockRole::Local.name(disk), BlockRole::Replica.name(disk)],
     })
 }
 
-/// The copy at another machine, behind an open connection that QEMU knows by this name.
-pub(super) fn far(disk: Uuid, connection: &str) -> Value {
+/// Returns the NBD node for a replica. `connection` names a socket that was passed to QEMU.
+pub(super) fn replica_node(disk: Uuid, connection: &str) -> Value {
     json!({
         "driver": "nbd",
-        "node-name": Part::Far.name(disk),
+        "node-name": BlockRole::Replica.name(disk),
         "discard": "unmap",
         "server": { "type": "fd", "str": connection },
-        "export": EXPORT,
+        "export": NBD_EXPORT_NAME,
         "tls-creds": key_name(disk),
     })
 }
 
-pub(super) fn wall(disk: Uuid, bytes: u64) -> Value {
-    let fails = |what| json!({ "event": "none", "iotype": what, "errno": 5 });
-    let all = ["read", "write", "write-zeroes", "discard"].map(fails);
+pub(super) fn barrier_node(disk: Uuid, bytes: u64) -> Value {
+    let error_rule = |io_type| json!({ "event": "none", "iotype": io_type, "errno": 5 });
+    let rules = ["read", "write", "write-zeroes", "discard"].map(error_rule);
     json!({
         "driver": "blkdebug",
-        "node-name": Part::Wall.name(disk),
+        "node-name": BlockRole::Barrier.name(disk),
         "image": { "driver": "null-co", "size": bytes },
-        // It can be flushed, or nobody could take it away.
-        "inject-error": all,
+        // Flushes must succeed, or the node could not be replaced.
+        "inject-error": rules,
     })
 }
 
-pub(super) fn void(disk: Uuid, bytes: u64) -> Value {
-    json!({ "driver": "null-co", "node-name": Part::Void.name(disk), "size": bytes })
+pub(super) fn null_node(disk: Uuid, bytes: u64) -> Value {
+    json!({ "driver": "null-co", "node-name": BlockRole::Null.name(disk), "size": bytes })
 }
 
-/// Who writes to the copy of a disk: whoever has what is in an open folder.
-pub(super) fn key(disk: Uuid, folder: i64) -> Value {
+/// Returns the TLS-PSK credentials for a replica, which QEMU reads from an open directory.
+pub(super) fn psk_credentials(disk: Uuid, dir_fd: i64) -> Value {
     json!({
         "qom-type": "tls-creds-psk",
         "id": key_name(disk),
         "endpoint": "client",
-        "username": WRITER,
-        "dir": format!("/proc/self/fd/{folder}"),
+        "username": PSK_USERNAME,
+        "dir": format!("/proc/self/fd/{dir_fd}"),
     })
 }
 
-/// What a file has, and no other file that its header may name.
-pub(super) fn layer(format: Format, file: &str, is_read_only: bool, base: &Value) -> Value {
+/// Returns a format node with an explicit backing node, so that any backing file named in the header is
+/// ignored.
+pub(super) fn format_node(format: Format, file: &str, is_read_only: bool, base: &Value) -> Value {
     let file = json!({ "driver": "file", "filename": file, "discard": "unmap" });
     match format {
         Format::Qcow2 => json!({
@@ -172,71 +179,79 @@ pub(super) fn layer(format: Format, file: &str, is_read_only: bool, base: &Value
     }
 }
 
-/// A disk as the guest sees it. `boot` is how soon it is tried when the guest boots.
-pub(super) fn disk_devices(disk: &Disk, seat: u16, boot: Option<usize>, has_thread: bool) -> Vec<Value> {
-    let (name, node) = (disk_name(disk.id), node_name(disk.id));
-    let (mut devices, mut last) = match disk.format {
+/// Returns the guest-visible devices of a disk.
+pub(super) fn disk_devices(
+    disk: &Disk,
+    slot: u16,
+    boot_index: Option<usize>,
+    uses_io_thread: bool,
+) -> Vec<Value> {
+    let name = disk_name(disk.id);
+    let node = node_name(disk.id);
+    let (mut devices, mut drive) = match disk.format {
         Format::Iso => (
-            vec![seated(json!({ "driver": "virtio-scsi-pci", "id": name }), seat)],
+            vec![in_slot(json!({ "driver": "virtio-scsi-pci", "id": name }), slot)],
             json!({ "driver": "scsi-cd", "id": format!("cd-{}", disk.id), "bus": format!("{name}.0"), "drive": node }),
         ),
         Format::Raw | Format::Qcow2 => {
             let mut device =
                 json!({ "driver": "virtio-blk-pci", "id": name, "drive": node, "serial": serial(disk.id) });
-            if disk.is_written() {
-                // What could not be written is written again when the guest goes on.
+            if disk.is_writable_volume() {
+                // Pause on a write error. The write is retried when the guest resumes.
                 device["werror"] = "stop".into();
             }
-            if has_thread {
+            if uses_io_thread {
                 device["iothread"] = IO_THREAD.into();
             }
-            (Vec::new(), seated(device, seat))
+            (Vec::new(), in_slot(device, slot))
         }
     };
-    if let Some(boot) = boot {
-        last["bootindex"] = boot.into();
+    if let Some(boot_index) = boot_index {
+        drive["bootindex"] = boot_index.into();
     }
-    devices.push(last);
+    devices.push(drive);
     devices
 }
 
-/// The disk that tells a guest who it is. It stays as long as the guest runs.
-pub(super) fn seed_parts(file: &str, seat: u16) -> (Value, Value) {
-    let mut node = layer(Format::Raw, file, true, &Value::Null);
+/// Returns the block node and device of the cloud-init seed disk, which is never unplugged.
+pub(super) fn seed_parts(file: &str, slot: u16) -> (Value, Value) {
+    let mut node = format_node(Format::Raw, file, true, &Value::Null);
     node["node-name"] = "seed".into();
-    (node, seated(json!({ "driver": "virtio-blk-pci", "drive": "seed" }), seat))
+    (node, in_slot(json!({ "driver": "virtio-blk-pci", "drive": "seed" }), slot))
 }
 
-/// What is behind a network interface: an open device, by its number or the name that QEMU knows it by.
-pub(super) fn link(port: Uuid, file: &str, vhost: Option<String>) -> Value {
-    let mut link = json!({ "type": "tap", "id": link_name(port), "fd": file });
+/// Returns a TAP network backend. `file` is a descriptor's number, or its name in QEMU.
+pub(super) fn netdev(port: Uuid, file: &str, vhost: Option<String>) -> Value {
+    let mut backend = json!({ "type": "tap", "id": netdev_name(port), "fd": file });
     if let Some(vhost) = vhost {
-        (link["vhost"], link["vhostfd"]) = (true.into(), vhost.into());
+        backend["vhost"] = true.into();
+        backend["vhostfd"] = vhost.into();
     }
-    link
+    backend
 }
 
-pub(super) fn nic_device(nic: &Nic, seat: u16) -> Value {
+pub(super) fn nic_device(nic: &Nic, slot: u16) -> Value {
     let device = json!({
         "driver": "virtio-net-pci",
         "id": nic_name(nic.port),
-        "netdev": link_name(nic.port),
+        "netdev": netdev_name(nic.port),
         "mac": nic.mac,
         "host_mtu": nic.mtu,
-        // It does not boot from there.
+        // No option ROM, because guests do not boot from the network.
         "romfile": "",
     });
-    seated(device, seat)
+    in_slot(device, slot)
 }
 
-/// By this the guest finds a disk in `/dev/disk/by-id`: the end of its id without hyphens, of which 20 characters have room.
+/// Returns the serial number that appears in the guest's `/dev/disk/by-id`: the UUID's last 20 hex digits,
+/// the most that fit.
 pub(super) fn serial(disk: Uuid) -> String {
     format!("{:020x}", disk.as_u128() & (u128::MAX >> 48))
 }
 
-/// Says at which port a device is. If QEMU were to choose, it might choose one that is taken.
-fn seated(mut device: Value, seat: u16) -> Value {
-    device["bus"] = seat_name(seat).into();
+/// Pins a device to a slot, because QEMU's own choice could be an occupied one.
+fn in_slot(mut device: Value, slot: u16) -> Value {
+    device["bus"] = slot_name(slot).into();
     device["addr"] = "0".into();
     device
 }
@@ -247,17 +262,17 @@ mod tests {
     use crate::hypervisor::examples;
 
     #[test]
-    fn names_are_short_enough_and_of_one_disk() {
+    fn node_name_and_serial_fit_qemu_limits() {
         let id: Uuid = "0198c0de-1234-7abc-8def-0123456789ab".parse().unwrap();
         assert_eq!(node_name(id), "d98c0de12347abc8def0123456789ab");
         assert_eq!((node_name(id).len(), serial(id).as_str()), (31, "7abc8def0123456789ab"));
     }
 
     #[test]
-    fn disk_has_no_base_but_the_one_that_is_said() {
+    fn backing_node_is_always_explicit() {
         let disk = examples::disk(Uuid::now_v7());
-        let [own, top] = &nodes(&disk, "/dev/fdset/1", None, false)[..] else { panic!() };
-        assert_eq!((&own["backing"], &top["file"]), (&Value::Null, &own["node-name"]));
+        let [local, top] = &nodes(&disk, "/dev/fdset/1", None, false)[..] else { panic!() };
+        assert_eq!((&local["backing"], &top["file"]), (&Value::Null, &local["node-name"]));
         let disk = Disk { base: Some(("image".into(), Format::Qcow2)), ..disk };
         let base = &nodes(&disk, "/dev/fdset/1", Some("/dev/fdset/2"), false)[0]["backing"];
         assert_eq!((&base["read-only"], &base["backing"]), (&Value::Bool(true), &Value::Null));

@@ -1,4 +1,5 @@
-//! The part of QEMU's command line that [`Hardware`] decides: CPU, firmware, screen, CD drive, and emulated devices. Pure.
+//! The part of QEMU's command line that [`Hardware`] decides: CPU, firmware, screen, CD drive, and emulated
+//! devices. Pure.
 
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -6,7 +7,7 @@ use uuid::Uuid;
 use super::{
     Format, GuestSpec, Nic,
     accelerator::Accelerator,
-    arguments::{Files, Words},
+    arguments::{CommandLine, Files},
     parts,
 };
 use crate::hardware::{BASE_CPU, Firmware, HOST_CPU, Hardware, SATA_DISKS_MAX};
@@ -20,23 +21,23 @@ pub(super) const CDROM: &str = "cdrom";
 pub(super) const BIOS_LOG: &str = "bios";
 const FIRST_E1000_SLOT: usize = 0x10;
 
-pub(super) fn machine_options(order: &GuestSpec) -> String {
-    let Some(hardware) = &order.hardware else { return "sata=off,smm=off".to_owned() };
+pub(super) fn machine_options(spec: &GuestSpec) -> String {
+    let Some(hardware) = &spec.hardware else { return "sata=off,smm=off".to_owned() };
     let smm = if hardware.firmware == Firmware::SecureBoot { "on" } else { "off" };
     let flash =
         hardware.firmware_volume.map(|id| format!(",pflash0=firmware,pflash1={}", parts::node_name(id)));
     format!("sata=on,smm={smm}{}", flash.unwrap_or_default())
 }
 
-pub(super) fn cpu(order: &GuestSpec, accelerator: &Accelerator) -> String {
-    let Some(hardware) = &order.hardware else { return BASE_CPU.to_owned() };
+pub(super) fn cpu(spec: &GuestSpec, accelerator: &Accelerator) -> String {
+    let Some(hardware) = &spec.hardware else { return BASE_CPU.to_owned() };
     let model = match hardware.cpu_model.as_deref().unwrap_or(BASE_CPU) {
         HOST_CPU if accelerator.name == "tcg" => "max",
         model => model,
     };
     let features: String = hardware.cpu_features.iter().map(|name| format!(",{name}=on")).collect();
     // A guest can boot with fewer features, but must not lose one while it runs.
-    format!("{model}{features}{}", if order.migration.is_some() { ",enforce=on" } else { "" })
+    format!("{model}{features}{}", if spec.migration.is_some() { ",enforce=on" } else { "" })
 }
 
 pub(super) fn sata_disk(id: Uuid, port: usize) -> Value {
@@ -48,24 +49,24 @@ pub(super) fn sata_disk(id: Uuid, port: usize) -> Value {
 
 pub(super) fn e1000(nic: &Nic, index: usize) -> Value {
     json!({
-        "driver": "e1000", "id": parts::nic_name(nic.port), "netdev": parts::link_name(nic.port), "mac": nic.mac,
+        "driver": "e1000", "id": parts::nic_name(nic.port), "netdev": parts::netdev_name(nic.port), "mac": nic.mac,
         "romfile": "", "addr": format!("{:x}", FIRST_E1000_SLOT + index),
     })
 }
 
-/// A block node that reads a file as it is.
+/// Returns a read-only raw block node.
 pub(super) fn read_only_node(name: &str, file: &str) -> Value {
-    let mut node = parts::layer(Format::Raw, file, true, &Value::Null);
+    let mut node = parts::format_node(Format::Raw, file, true, &Value::Null);
     node["node-name"] = name.into();
     node
 }
 
-impl Words {
+impl CommandLine {
     pub(super) fn peripherals(&mut self, hardware: &Hardware, files: &Files) {
         self.add("-object", format!("iothread,id={}", parts::IO_THREAD));
-        // There are more ports than windows of I/O addresses, and virtio needs none.
+        // There are more root ports than I/O port windows, and virtio needs no such window.
         self.add("-global", "pcie-root-port.io-reserve=0");
-        // It listens nowhere, and is handed each client's connection.
+        // The VNC server has no listener. Client connections are passed in over QMP.
         self.add("-vnc", "none,share=ignore");
         self.device(&json!({ "driver": "VGA", "addr": "1b" }));
         self.device(&json!({ "driver": "qemu-xhci", "addr": "1a" }));
@@ -75,7 +76,7 @@ impl Words {
         self.add("-chardev", format!("ringbuf,id={BIOS_LOG},size=128"));
         self.device(&json!({ "driver": "isa-debugcon", "iobase": 0x402, "chardev": BIOS_LOG }));
         for (name, file) in [(CDROM, files.cdrom), ("firmware", files.firmware)] {
-            if let Some(file) = file.map(|number| self.file(number)) {
+            if let Some(file) = file.map(|fd| self.file(fd)) {
                 self.add("-blockdev", read_only_node(name, &file).to_string());
             }
         }
@@ -88,7 +89,7 @@ impl Words {
         if hardware.firmware == Firmware::SecureBoot {
             self.add("-global", "driver=cfi.pflash01,property=secure,value=on");
         }
-        // Nobody would wake a guest that has gone to sleep.
+        // Disable suspend to RAM, because nothing would wake the guest.
         self.add("-global", "ICH9-LPC.disable_s3=1");
         if let Some(socket) = files.tpm {
             self.add("-chardev", format!("socket,id=tpm,fd={socket}"));

@@ -1,7 +1,8 @@
-//! Messages of the QEMU Machine Protocol, named as in QEMU's schema, with only the members that PlasmaVMC uses.
+//! Messages of the QEMU Machine Protocol, named as in QEMU's schema, with only the members that PlasmaVMC
+//! uses.
 //!
-//! Responses may have unknown members and states, which newer versions of QEMU add. A command without arguments
-//! keeps its braces, because QEMU accepts `{}` but not `null`.
+//! Responses may have unknown members and states, which newer versions of QEMU add. A command without
+//! arguments keeps its braces, because QEMU accepts `{}` but not `null`.
 
 use qapi_spec::Empty;
 use serde::{Deserialize, Serialize, de::IgnoredAny};

@@ -7,34 +7,35 @@ use uuid::Uuid;
 
 use super::guest_spec::GuestSpec;
 
-/// Ports that are free when a guest starts. Each costs it some milliseconds when it boots.
-const FREE: u16 = 4;
+/// The minimum number of spare hot-plug ports. Each adds a few milliseconds to the boot.
+const SPARE_PORTS: u16 = 4;
 /// For 16 disks, 7 network interfaces and the seed.
 const PORTS_FOR_ALL_DISKS: u16 = 24;
-/// So many ports are one device of the guest's.
-pub(super) const PORTS_OF_A_DEVICE: u16 = 8;
+/// The root ports in one multifunction PCI device.
+pub(super) const PORTS_PER_DEVICE: u16 = 8;
 
 /// How a guest was started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
-    /// With what was attached since.
+    /// The guest's spec, including devices attached since its start.
     pub(super) order: GuestSpec,
-    /// The computer that QEMU emulates, with its version, such as `pc-q35-7.2`.
+    /// QEMU's versioned machine type, such as `pc-q35-7.2`.
     pub(super) board: String,
-    pub(super) seats: Seats,
-    /// It began as a clone on another node, and needs the same devices.
+    pub(super) seats: PciSlots,
+    /// True if the guest started as a clone on another node, and so needs a clone's devices.
     #[serde(default)]
     pub(super) is_migrated_clone: bool,
 }
 
-/// At which PCIe ports a guest's disks and network interfaces are. Systems name them by that, so they stay there when the guest is started again.
+/// The PCIe root port of each disk and network interface. Guests derive device names from the port, so
+/// assignments persist across restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Seats {
+pub(super) struct PciSlots {
     ports: u16,
     taken: BTreeMap<Uuid, u16>,
 }
 
-/// The records of a guest, each of which is there as long as the guest is known: so the last one can be lent out while a new one comes.
+/// An append-only list of a guest's records, so that the latest can stay borrowed while a new one is added.
 #[derive(Debug)]
 pub(super) struct History {
     record: Record,
@@ -42,48 +43,47 @@ pub(super) struct History {
 }
 
 impl Record {
-    /// Leaves disks and network interfaces out.
-    pub(super) fn retain(&mut self, stays: impl Fn(Uuid) -> bool) {
-        self.order.retain(&stays);
-        self.seats.taken.retain(|id, _| stays(*id));
+    /// Keeps only the disks and network interfaces whose IDs pass `keep`.
+    pub(super) fn retain(&mut self, keep: impl Fn(Uuid) -> bool) {
+        self.order.retain(&keep);
+        self.seats.taken.retain(|id, _| keep(*id));
     }
 }
 
-impl Seats {
-    /// Where everything is that a guest is started with.
-    pub(super) fn arrange(before: &Self, order: &GuestSpec) -> Self {
-        let mut seats = Self { ports: u16::MAX, taken: before.taken.clone() };
-        seats.taken.retain(|id, _| order.has(*id));
-        for id in order.disks.iter().map(|disk| disk.id).chain(order.nics.iter().map(|nic| nic.port)) {
-            seats.take(id);
+impl PciSlots {
+    /// Assigns slots to all devices in the spec, keeping their previous assignments.
+    pub(super) fn arrange(previous: &Self, spec: &GuestSpec) -> Self {
+        let mut slots = Self { ports: u16::MAX, taken: previous.taken.clone() };
+        slots.taken.retain(|id, _| spec.has_device(*id));
+        for id in spec.disks.iter().map(|disk| disk.id).chain(spec.nics.iter().map(|nic| nic.port)) {
+            slots.assign(id);
         }
-        let last = seats.taken.values().max().copied().unwrap_or_default();
-        // One more for the seed.
-        let least = if order.hardware.is_some() { PORTS_FOR_ALL_DISKS } else { 0 };
-        seats.ports = last.saturating_add(2 + FREE).max(least).next_multiple_of(PORTS_OF_A_DEVICE);
-        seats
+        let last = slots.taken.values().max().copied().unwrap_or_default();
+        // The count includes one port for the seed disk.
+        let ports_min = if spec.hardware.is_some() { PORTS_FOR_ALL_DISKS } else { 0 };
+        slots.ports = last.saturating_add(2 + SPARE_PORTS).max(ports_min).next_multiple_of(PORTS_PER_DEVICE);
+        slots
     }
 
-    /// How many ports there are.
     pub(super) fn ports(&self) -> u16 {
         self.ports
     }
 
-    /// Where the seed is: behind everything else, as systems may count their disks.
+    /// Returns the seed disk's slot. It is the last, so that it does not shift the guest's disk numbering.
     pub(super) fn seed(&self) -> u16 {
         self.ports.saturating_sub(1)
     }
 
-    pub(super) fn of(&self, id: Uuid) -> Option<u16> {
+    pub(super) fn slot_of(&self, id: Uuid) -> Option<u16> {
         self.taken.get(&id).copied()
     }
 
-    /// Takes the first port that is free, unless it has one already.
-    pub(super) fn take(&mut self, id: Uuid) -> Option<u16> {
-        let is_free = |seat: &u16| !self.taken.values().any(|taken| taken == seat);
-        let seat = self.of(id).or_else(|| (0..self.seed()).find(is_free))?;
-        self.taken.insert(id, seat);
-        Some(seat)
+    /// Returns a device's slot, assigning the first free one if it has none.
+    pub(super) fn assign(&mut self, id: Uuid) -> Option<u16> {
+        let is_free = |slot: &u16| !self.taken.values().any(|taken| taken == slot);
+        let slot = self.slot_of(id).or_else(|| (0..self.seed()).find(is_free))?;
+        self.taken.insert(id, slot);
+        Some(slot)
     }
 }
 
@@ -93,20 +93,20 @@ impl History {
     }
 
     pub(super) fn last(&self) -> &Record {
-        &self.end().record
+        &self.tail().record
     }
 
-    /// Whoever calls this is the only one.
+    /// Appends a record. The caller must prevent concurrent calls.
     pub(super) fn add(&self, record: Record) {
-        self.end().next.get_or_init(|| Box::new(Self::new(record)));
+        self.tail().next.get_or_init(|| Box::new(Self::new(record)));
     }
 
-    fn end(&self) -> &Self {
-        let mut here = self;
-        while let Some(next) = here.next.get() {
-            here = next;
+    fn tail(&self) -> &Self {
+        let mut entry = self;
+        while let Some(next) = entry.next.get() {
+            entry = next;
         }
-        here
+        entry
     }
 }
 
@@ -116,32 +116,33 @@ mod tests {
     use crate::hypervisor::examples;
 
     #[test]
-    fn devices_stay_where_they_are_when_others_go() {
-        let mut order = examples::order();
-        let [disks, nics] = [2, 1].map(|count| (0..count).map(|_| Uuid::now_v7()).collect::<Vec<_>>());
-        order.disks = disks.iter().map(|id| examples::disk(*id)).collect();
-        order.nics = nics.iter().map(|id| examples::nic(*id)).collect();
-        let mut seats = Seats::arrange(&Seats::default(), &order);
-        let places = |seats: &Seats| [disks[0], disks[1], nics[0]].map(|id| seats.of(id));
-        assert_eq!(places(&seats), [Some(0), Some(1), Some(2)]);
-        assert_eq!((seats.ports(), seats.seed()), (8, 7));
+    fn slots_are_stable_when_devices_are_removed() {
+        let mut spec = examples::guest_spec();
+        let disks = [Uuid::now_v7(), Uuid::now_v7()];
+        let nics = [Uuid::now_v7()];
+        spec.disks = disks.iter().map(|id| examples::disk(*id)).collect();
+        spec.nics = nics.iter().map(|id| examples::nic(*id)).collect();
+        let mut slots = PciSlots::arrange(&PciSlots::default(), &spec);
+        let positions = |slots: &PciSlots| [disks[0], disks[1], nics[0]].map(|id| slots.slot_of(id));
+        assert_eq!(positions(&slots), [Some(0), Some(1), Some(2)]);
+        assert_eq!((slots.ports(), slots.seed()), (8, 7));
 
         let new: Vec<Uuid> = (0..5).map(|_| Uuid::now_v7()).collect();
-        let taken: Vec<_> = new.iter().map(|id| seats.take(*id)).collect();
+        let taken: Vec<_> = new.iter().map(|id| slots.assign(*id)).collect();
         assert_eq!(taken, [Some(3), Some(4), Some(5), Some(6), None]);
 
-        order.retain(|id| id != disks[1]);
-        order.disks.push(examples::disk(new[2]));
-        let seats = Seats::arrange(&seats, &order);
-        assert_eq!(places(&seats), [Some(0), None, Some(2)]);
-        assert_eq!((seats.of(new[2]), seats.ports()), (Some(5), 16));
+        spec.retain(|id| id != disks[1]);
+        spec.disks.push(examples::disk(new[2]));
+        let slots = PciSlots::arrange(&slots, &spec);
+        assert_eq!(positions(&slots), [Some(0), None, Some(2)]);
+        assert_eq!((slots.slot_of(new[2]), slots.ports()), (Some(5), 16));
     }
 
     #[test]
-    fn last_record_is_lent_out_while_a_new_one_comes() {
+    fn history_can_grow_while_borrowed() {
         let record = |name: &str| {
-            let order = GuestSpec { name: name.to_owned(), ..examples::order() };
-            Record { is_migrated_clone: false, order, board: String::new(), seats: Seats::default() }
+            let spec = GuestSpec { name: name.to_owned(), ..examples::guest_spec() };
+            Record { is_migrated_clone: false, order: spec, board: String::new(), seats: PciSlots::default() }
         };
         let history = History::new(record("a"));
         let first = history.last();

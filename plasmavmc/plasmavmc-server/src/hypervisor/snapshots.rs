@@ -1,9 +1,9 @@
-//! Snapshots: what all disks of a guest were at one moment is kept in their files, while the guest runs on.
+//! Internal qcow2 snapshots of all disks of a running guest.
 
 use uuid::Uuid;
 
 use super::{
-    commands::Nodes,
+    commands::QueryBlockNodes,
     error::HypervisorError,
     guest::Guest,
     guest_spec::Disk,
@@ -12,41 +12,41 @@ use super::{
 };
 
 impl Guest {
-    /// Keeps what all disks are that the guest writes, at one moment, or nothing.
+    /// Snapshots all writable disks atomically.
     pub(crate) async fn snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
-        let _alone = self.change().await;
-        let keep =
+        let _guard = self.lock_devices().await;
+        let snapshot_action =
             |device| TransactionAction::BlockdevSnapshotInternalSync { device, name: name.to_string() };
-        let actions = self.written().map(keep).collect();
-        let split = self.split_pairs().await?;
-        let kept = self.monitor().ask(Transaction { actions }).await;
-        self.mend_pairs(split).await?;
-        kept.map(drop)
+        let actions = self.writable_nodes().map(snapshot_action).collect();
+        let suspended = self.suspend_mirrors().await?;
+        let result = self.monitor().execute(Transaction { actions }).await;
+        self.restore_mirrors(suspended).await?;
+        result.map(drop)
     }
 
-    /// Forgets a snapshot, in all disks that have it.
+    /// Deletes a snapshot from all disks that have it.
     pub(crate) async fn delete_snapshot(&self, name: Uuid) -> Result<(), HypervisorError> {
-        let _alone = self.change().await;
-        let split = self.split_pairs().await?;
-        let deleted = self.delete_from_disks(&name.to_string()).await;
-        self.mend_pairs(split).await?;
-        deleted
+        let _guard = self.lock_devices().await;
+        let suspended = self.suspend_mirrors().await?;
+        let result = self.delete_from_disks(&name.to_string()).await;
+        self.restore_mirrors(suspended).await?;
+        result
     }
 
     async fn delete_from_disks(&self, name: &str) -> Result<(), HypervisorError> {
-        let nodes = self.monitor().ask(Nodes::all()).await?;
-        for device in self.written() {
+        let nodes = self.monitor().execute(QueryBlockNodes::all()).await?;
+        for device in self.writable_nodes() {
             if nodes.iter().any(|node| node.name == device && node.has_snapshot(name)) {
                 let name = name.to_owned();
-                self.monitor().ask(BlockdevSnapshotDeleteInternalSync { device, name }).await?;
+                self.monitor().execute(BlockdevSnapshotDeleteInternalSync { device, name }).await?;
             }
         }
         Ok(())
     }
 
-    /// What QEMU calls the disks that the guest writes.
-    fn written(&self) -> impl Iterator<Item = String> {
-        let is_written = |disk: &&Disk| !disk.is_read_only;
-        self.order().disks.iter().filter(is_written).map(|disk| parts::node_name(disk.id))
+    /// Returns the block node names of the writable disks.
+    fn writable_nodes(&self) -> impl Iterator<Item = String> {
+        let is_writable = |disk: &&Disk| !disk.is_read_only;
+        self.spec().disks.iter().filter(is_writable).map(|disk| parts::node_name(disk.id))
     }
 }

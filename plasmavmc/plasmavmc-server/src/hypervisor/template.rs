@@ -1,7 +1,7 @@
-//! Templates: guests that have booted and were stopped then, for others to go on from.
+//! Templates: guests that were booted and then saved, so that clones can resume from them.
 //!
-//! A template is a folder with what its guest has had in memory, what its devices were, and what it has written to its disk. Only guests that are
-//! started in the same way can go on from it, by the same QEMU: its marks say what that is.
+//! A template is a directory with the guest's memory, device state and disk. Only a guest with the same
+//! command line and QEMU binary can resume from it, which the template's compatibility key checks.
 
 use std::{
     env,
@@ -23,45 +23,45 @@ use uuid::Uuid;
 use super::{
     Disk, Guest, GuestSpec, Hypervisor, HypervisorError, Program,
     arguments::{Files, arguments},
-    clone::{PROGRAM, WAIT},
-    commands::Migration,
+    clone::{PROGRAM, WAIT_SCRIPT},
+    commands::QueryMigration,
     console::Console,
-    folder::{CLONE, read, write},
+    folder::{CLONE, read_json, write_json},
     memory::{self, Memory},
     monitor::Monitor,
     qmp::{
         Getfd, Migrate, MigrateIncoming, MigrateSetCapabilities, MigrationCapabilityStatus, QueryStatus,
         RunState,
     },
-    record::{Record, Seats},
+    record::{PciSlots, Record},
 };
 
-/// What is in the folder of a template. The last one is written when the others are there.
+/// The files in a template's directory. The compatibility key is written last.
 const MEMORY: &str = "memory";
 const STATE: &str = "state";
 pub(crate) const DISK: &str = "disk.qcow2";
-const MARKS: &str = "template.json";
-/// Where processors are emulated, large systems take minutes to boot.
-const READY_WITHIN: Duration = Duration::from_secs(1_200);
-/// The agent is there soon after a system has said that it is ready.
-const AGENT_WITHIN: Duration = Duration::from_secs(120);
-const PREPARED_WITHIN: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(500);
-/// Between two looks at what takes some thousandths of a second.
-const LOOK_EVERY: Duration = Duration::from_millis(1);
+const COMPATIBILITY_KEY: &str = "template.json";
+/// Under emulation, large systems take minutes to boot.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(1_200);
+/// The guest agent starts soon after the ready text appears.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(120);
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
+const AGENT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// Saving or loading device state takes only milliseconds.
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What guests go on from.
+/// A loaded template, from which clones are started.
 #[derive(Debug)]
 pub(crate) struct Template {
     memory: File,
     state: File,
-    /// What its guest has written, if it has had a disk.
+    /// The guest's disk, if it had one.
     disk: Option<File>,
-    marks: Vec<String>,
+    compatibility_key: Vec<String>,
 }
 
 impl Template {
-    /// A copy of this is the disk of a guest that goes on from here.
+    /// Opens the disk, of which each clone gets a copy.
     pub(crate) fn disk(&self) -> io::Result<Option<File>> {
         self.disk.as_ref().map(reopen).transpose()
     }
@@ -71,205 +71,212 @@ impl Template {
     }
 
     pub(super) fn memory(&self) -> io::Result<Memory> {
-        Ok(Memory { file: self.memory.try_clone()?, is_given: false })
+        Ok(Memory { file: self.memory.try_clone()?, is_template: false })
     }
 
     pub(super) fn state(&self) -> io::Result<File> {
         reopen(&self.state)
     }
 
-    /// An order without what is plugged in later: the template's guest had none of it.
-    pub(super) fn bare(&self, order: &GuestSpec) -> GuestSpec {
-        let disks = order.disks.iter().take(usize::from(self.has_disk())).cloned().collect();
-        GuestSpec { disks, nics: Vec::new(), seed: None, cdrom: None, ..order.clone() }
+    /// Returns the spec without the devices that the template lacks, which are hot-plugged later.
+    pub(super) fn base_spec(&self, spec: &GuestSpec) -> GuestSpec {
+        let disks = spec.disks.iter().take(usize::from(self.has_disk())).cloned().collect();
+        GuestSpec { disks, nics: Vec::new(), seed: None, cdrom: None, ..spec.clone() }
     }
 }
 
-/// The same file, to be read from its beginning by somebody else.
+/// Opens the same file with an independent offset.
 fn reopen(file: &File) -> io::Result<File> {
     File::open(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 impl Hypervisor {
-    /// Boots a guest, and makes it a template in this folder, where its disk is already. On return, it does not run any more.
-    /// The boot is abandoned when `cancelled` completes.
-    pub(crate) async fn make_template(
+    /// Boots a guest and saves it as a template in `dir`, which already contains its disk. The guest is
+    /// stopped on return. The boot is abandoned when `cancelled` completes.
+    pub(crate) async fn build_template(
         &self,
-        order: &GuestSpec,
+        spec: &GuestSpec,
         ready_text: &str,
-        folder: &Path,
+        dir: &Path,
         cancelled: impl Future<Output = ()>,
     ) -> Result<(), HypervisorError> {
-        let memory = memory::blank(u64::from(order.memory_mib) << 20)?;
-        let given = Memory { file: memory.try_clone()?, is_given: true };
-        let made = async {
-            let guest = self.begin(order, Some(given)).await?;
-            let way = guest.folder().connect(CLONE).await?;
+        let memory = memory::create_memfd(u64::from(spec.memory_mib) << 20)?;
+        let shared = Memory { file: memory.try_clone()?, is_template: true };
+        let build = async {
+            let guest = self.start_with_memory(spec, Some(shared)).await?;
+            let clone_channel = guest.dir().connect(CLONE).await?;
             tokio::select! {
                 biased;
-                ready = guest.prepare(ready_text) => ready?,
-                () = cancelled => return Err(HypervisorError::Ended),
-                _ending = guest.ended() => return Err(HypervisorError::Ended),
+                ready = guest.prepare_for_cloning(ready_text) => ready?,
+                () = cancelled => return Err(HypervisorError::Exited),
+                _exit = guest.wait_for_exit() => return Err(HypervisorError::Exited),
             }
-            let kept = self.keep(&guest, memory, folder).await;
-            // The guest has taken somebody to be there until it stood.
-            drop(way);
-            kept
+            let saved = self.save_template(&guest, memory, dir).await;
+            // Keep the channel open until the guest is saved, so that its state records a connected peer.
+            drop(clone_channel);
+            saved
         };
-        let made = made.await;
-        self.forget(order.id).await?;
-        made
+        let result = build.await;
+        self.remove_guest(spec.id).await?;
+        result
     }
 
-    /// Stops a guest for good, and writes down what it is.
-    pub(super) async fn keep(
+    /// Stops a guest and saves its memory and device state.
+    pub(super) async fn save_template(
         &self,
         guest: &Guest,
         memory: File,
-        folder: &Path,
+        dir: &Path,
     ) -> Result<(), HypervisorError> {
         guest.pause().await?;
-        guest.monitor().save(File::create(folder.join(STATE))?).await?;
-        guest.switch_off().await?;
-        let (marks, folder) = (self.marks(guest.order())?, folder.to_owned());
-        let keep = move || -> io::Result<()> {
-            memory::copy(&memory, &File::create(folder.join(MEMORY))?)?;
-            write(&folder.join(MARKS), &marks)
+        guest.monitor().save_device_state(File::create(dir.join(STATE))?).await?;
+        guest.power_off().await?;
+        let compatibility_key = self.compatibility_key(guest.spec())?;
+        let dir = dir.to_owned();
+        let write_files = move || -> io::Result<()> {
+            memory::copy_sparse(&memory, &File::create(dir.join(MEMORY))?)?;
+            write_json(&dir.join(COMPATIBILITY_KEY), &compatibility_key)
         };
-        Ok(spawn_blocking(keep).await.map_err(io::Error::from)??)
+        Ok(spawn_blocking(write_files).await.map_err(io::Error::from)??)
     }
 
-    /// The template in a folder. `None`: there is none that such a guest could go on from.
-    pub(crate) async fn template(&self, order: &GuestSpec, folder: &Path) -> io::Result<Option<Template>> {
-        let (marks, folder) = (self.marks(order)?, folder.to_owned());
+    /// Loads the template in `dir`. Returns `None` if it is missing or incompatible with the spec.
+    pub(crate) async fn load_template(&self, spec: &GuestSpec, dir: &Path) -> io::Result<Option<Template>> {
+        let compatibility_key = self.compatibility_key(spec)?;
+        let dir = dir.to_owned();
         let load = move || -> io::Result<Option<Template>> {
-            if read::<Vec<String>>(&folder.join(MARKS))?.as_ref() != Some(&marks) {
+            if read_json::<Vec<String>>(&dir.join(COMPATIBILITY_KEY))?.as_ref() != Some(&compatibility_key) {
                 return Ok(None);
             }
-            let kept = File::open(folder.join(MEMORY))?;
-            let memory = memory::blank(kept.metadata()?.len())?;
-            memory::copy(&kept, &memory)?;
+            let saved = File::open(dir.join(MEMORY))?;
+            let memory = memory::create_memfd(saved.metadata()?.len())?;
+            memory::copy_sparse(&saved, &memory)?;
             memory::seal(&memory)?;
-            let disk = match File::open(folder.join(DISK)) {
+            let disk = match File::open(dir.join(DISK)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => None,
                 disk => Some(disk?),
             };
-            Ok(Some(Template { memory, state: File::open(folder.join(STATE))?, disk, marks }))
+            Ok(Some(Template { memory, state: File::open(dir.join(STATE))?, disk, compatibility_key }))
         };
         spawn_blocking(load).await?
     }
 
-    /// Whether a guest would be started as that of the template was.
-    pub(super) fn fits(&self, bare: &GuestSpec, template: &Template) -> io::Result<bool> {
-        Ok(self.marks(bare)? == template.marks)
+    /// Whether a guest with this spec can resume from the template.
+    pub(super) fn is_compatible(&self, base_spec: &GuestSpec, template: &Template) -> io::Result<bool> {
+        Ok(self.compatibility_key(base_spec)? == template.compatibility_key)
     }
 
-    /// All that guests have in common that go on from the same template: how QEMU is started, which program that is, and who waits there.
-    fn marks(&self, order: &GuestSpec) -> io::Result<Vec<String>> {
-        let nobody = Uuid::nil();
-        let unnamed = |disk: &Disk| Disk { id: nobody, path: PathBuf::new(), base: None, ..disk.clone() };
-        let disks = order.disks.iter().map(unnamed).collect();
-        let order = GuestSpec { id: nobody, epoch: 0, name: String::new(), disks, ..order.clone() };
-        let (board, seats) = (self.0.boards.choose(None), Seats::arrange(&Seats::default(), &order));
-        let files = Files { disks: order.disks.iter().map(|_| (0, None)).collect(), ..Files::default() };
-        let mut marks =
-            arguments(&Record { order, board, seats, is_migrated_clone: false }, &self.0.accelerator, &files);
-        marks.extend([fingerprint(&self.0.qemu)?, WAIT.to_owned()]);
-        Ok(marks)
+    /// Returns the values that a clone must share with its template: QEMU's arguments, its binary's
+    /// fingerprint, and the wait script.
+    fn compatibility_key(&self, spec: &GuestSpec) -> io::Result<Vec<String>> {
+        let nil_id = Uuid::nil();
+        let anonymize = |disk: &Disk| Disk { id: nil_id, path: PathBuf::new(), base: None, ..disk.clone() };
+        let disks = spec.disks.iter().map(anonymize).collect();
+        let spec = GuestSpec { id: nil_id, epoch: 0, name: String::new(), disks, ..spec.clone() };
+        let machine_type = self.0.machine_types.choose(None);
+        let slots = PciSlots::arrange(&PciSlots::default(), &spec);
+        let files = Files { disks: spec.disks.iter().map(|_| (0, None)).collect(), ..Files::default() };
+        let mut compatibility_key = arguments(
+            &Record { order: spec, board: machine_type, seats: slots, is_migrated_clone: false },
+            &self.0.accelerator,
+            &files,
+        );
+        compatibility_key.extend([fingerprint(&self.0.qemu)?, WAIT_SCRIPT.to_owned()]);
+        Ok(compatibility_key)
     }
 }
 
 /// Changes when a program is upgraded. In the Nix store, only the path may differ: all files have the same
 /// modification time, and wrappers have the same size.
 fn fingerprint(program: &Path) -> io::Result<String> {
-    let path = fs::canonicalize(find(program))?;
+    let path = fs::canonicalize(resolve_program(program))?;
     let metadata = fs::metadata(&path)?;
     Ok(format!("{} {} {}", path.display(), metadata.len(), metadata.mtime()))
 }
 
-/// Where a program is, as it is found when it is started.
-pub(super) fn find(program: &Path) -> PathBuf {
-    let folders = env::var_os("PATH").unwrap_or_default();
-    let mut places = env::split_paths(&folders).map(|folder| folder.join(program));
-    let is_named = program.components().nth(1).is_none();
-    let found = if is_named { places.find(|place| place.is_file()) } else { None };
+/// Resolves a bare program name through `PATH`. Returns the input if that fails or does not apply.
+pub(super) fn resolve_program(program: &Path) -> PathBuf {
+    let search_path = env::var_os("PATH").unwrap_or_default();
+    let mut candidates = env::split_paths(&search_path).map(|dir| dir.join(program));
+    let is_bare_name = program.components().nth(1).is_none();
+    let found = if is_bare_name { candidates.find(|candidate| candidate.is_file()) } else { None };
     found.unwrap_or_else(|| program.to_owned())
 }
 
 impl Guest {
-    /// Waits until the guest is ready, and has the program wait there that every clone finds.
-    async fn prepare(&self, ready_text: &str) -> Result<(), HypervisorError> {
-        let mut patience = READY_WITHIN;
+    /// Waits until the guest is ready, then starts the script that will initialize each clone.
+    async fn prepare_for_cloning(&self, ready_text: &str) -> Result<(), HypervisorError> {
+        let mut time_limit = BOOT_TIMEOUT;
         if !ready_text.is_empty() {
-            let said = timeout(patience, until_said(&self.console(), ready_text)).await;
-            said.map_err(|_elapsed| HypervisorError::Mute(ready_text.to_owned(), patience))??;
-            patience = AGENT_WITHIN;
+            let result = timeout(time_limit, wait_for_console_text(&self.console(), ready_text)).await;
+            result.map_err(|_elapsed| HypervisorError::ReadyTimeout(ready_text.to_owned(), time_limit))??;
+            time_limit = AGENT_TIMEOUT;
         }
-        timeout(patience, self.until_it_waits()).await.unwrap_or(Err(HypervisorError::NoAgent))
+        timeout(time_limit, self.start_wait_script()).await.unwrap_or(Err(HypervisorError::NoAgent))
     }
 
-    async fn until_it_waits(&self) -> Result<(), HypervisorError> {
-        let wait = Program {
-            words: ["/bin/sh", "-c", WAIT].map(str::to_owned).to_vec(),
+    async fn start_wait_script(&self) -> Result<(), HypervisorError> {
+        let script = Program {
+            argv: ["/bin/sh", "-c", WAIT_SCRIPT].map(str::to_owned).to_vec(),
             input: PROGRAM.to_vec(),
-            timeout: PREPARED_WITHIN,
+            timeout: PREPARE_TIMEOUT,
         };
-        let ran = loop {
-            match self.run(&wait).await {
-                Err(HypervisorError::NoAgent) => sleep(ASK_EVERY).await,
-                ran => break ran?,
+        let output = loop {
+            match self.run(&script).await {
+                Err(HypervisorError::NoAgent) => sleep(AGENT_RETRY_INTERVAL).await,
+                output => break output?,
             }
         };
-        if ran.exit_code == 0 {
+        if output.exit_code == 0 {
             return Ok(());
         }
-        Err(HypervisorError::Unfit(String::from_utf8_lossy(&ran.error_output).trim().to_owned()))
+        Err(HypervisorError::NotCloneable(String::from_utf8_lossy(&output.error_output).trim().to_owned()))
     }
 }
 
-async fn until_said(console: &Console, text: &str) -> io::Result<()> {
-    let mut pieces = pin!(console.read(0, true));
-    let mut said = Vec::new();
-    while let Some(piece) = pieces.next().await {
-        said.extend(piece?);
-        if said.windows(text.len()).any(|part| part == text.as_bytes()) {
+async fn wait_for_console_text(console: &Console, text: &str) -> io::Result<()> {
+    let mut chunks = pin!(console.read(0, true));
+    let mut output = Vec::new();
+    while let Some(chunk) = chunks.next().await {
+        output.extend(chunk?);
+        if output.windows(text.len()).any(|window| window == text.as_bytes()) {
             return Ok(());
         }
-        // The rest may come with the next piece.
-        said.drain(..said.len().saturating_sub(text.len()));
+        // Keep the tail, because a match may span two chunks.
+        output.drain(..output.len().saturating_sub(text.len()));
     }
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
 impl Monitor {
-    /// Writes down what the devices of a guest are, which stands. Its memory is elsewhere.
-    async fn save(&self, state: File) -> Result<(), HypervisorError> {
-        let uri = self.lend_state(state).await?;
-        self.ask(Migrate { uri }).await?;
+    /// Saves a paused guest's device state, without its shared memory.
+    async fn save_device_state(&self, state: File) -> Result<(), HypervisorError> {
+        let uri = self.pass_state_file(state).await?;
+        self.execute(Migrate { uri }).await?;
         loop {
-            match self.ask(Migration::look()).await?.end() {
+            match self.execute(QueryMigration::new()).await?.outcome() {
                 Some(Ok(())) => return Ok(()),
-                Some(Err(why)) => return Err(HypervisorError::Unfit(why)),
-                None => sleep(LOOK_EVERY).await,
+                Some(Err(reason)) => return Err(HypervisorError::NotCloneable(reason)),
+                None => sleep(STATE_POLL_INTERVAL).await,
             }
         }
     }
 
-    /// Makes the devices of a guest that has not begun what they were. It stands then.
-    pub(super) async fn load(&self, state: File) -> Result<(), HypervisorError> {
-        let uri = self.lend_state(state).await?;
-        self.ask(MigrateIncoming { uri }).await?;
-        while self.ask(QueryStatus {}).await?.status == RunState::Inmigrate {
-            sleep(LOOK_EVERY).await;
+    /// Loads device state into a guest that has not started yet, leaving it paused.
+    pub(super) async fn load_device_state(&self, state: File) -> Result<(), HypervisorError> {
+        let uri = self.pass_state_file(state).await?;
+        self.execute(MigrateIncoming { uri }).await?;
+        while self.execute(QueryStatus {}).await?.status == RunState::Inmigrate {
+            sleep(STATE_POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Gives QEMU a file for what devices are; returns what it calls that.
-    async fn lend_state(&self, state: File) -> Result<String, HypervisorError> {
+    /// Passes the device state file to QEMU and returns its migration URI.
+    async fn pass_state_file(&self, state: File) -> Result<String, HypervisorError> {
         let capabilities = vec![MigrationCapabilityStatus { capability: "x-ignore-shared", state: true }];
-        self.ask(MigrateSetCapabilities { capabilities }).await?;
-        self.hand(Getfd { fdname: STATE.to_owned() }, state.into()).await?;
+        self.execute(MigrateSetCapabilities { capabilities }).await?;
+        self.execute_with_fd(Getfd { fdname: STATE.to_owned() }, state.into()).await?;
         Ok(format!("fd:{STATE}"))
     }
 }

@@ -1,4 +1,4 @@
-//! A guest's TPM: `swtpm` under a guard of its own, as the guest's user. It ends with QEMU.
+//! A guest's TPM: `swtpm`, running as the guest's user under a separate guard. It exits with QEMU.
 
 use std::{
     fs::File,
@@ -9,21 +9,25 @@ use std::{
     },
 };
 
-use super::{GuestSpec, HypervisorError, Parts, folder::Folder, limits::Share, protocol::GuardConfig};
-use crate::images::tools::{GROUP, lend};
+use super::{
+    GuestSpec, HypervisorError, HypervisorInner, folder::GuestDir, limits::ProcessLimits,
+    protocol::GuardConfig,
+};
+use crate::images::tools::{GROUP, grant_tool_access};
 
 pub(super) const PROGRAM: &str = "swtpm";
-const FOLDER: &str = "tpm";
+/// The name of the TPM's runtime directory, and the extension of its state file.
+const TPM_NAME: &str = "tpm";
 
-impl Parts {
-    /// Starts it if the guest has one, and returns QEMU's end of the connection.
+impl HypervisorInner {
+    /// Starts the guest's TPM, if it has one, and returns QEMU's end of the control socket.
     pub(super) fn start_tpm(
         &self,
-        folder: &Folder,
-        order: &GuestSpec,
+        dir: &GuestDir,
+        spec: &GuestSpec,
     ) -> Result<Option<UnixStream>, HypervisorError> {
-        let has_tpm = order.hardware.as_ref().is_some_and(|hardware| hardware.has_tpm);
-        let Some(disk) = order.disks.iter().find(|disk| has_tpm && order.is_firmware(disk.id)) else {
+        let has_tpm = spec.hardware.as_ref().is_some_and(|hardware| hardware.has_tpm);
+        let Some(disk) = spec.disks.iter().find(|disk| has_tpm && spec.is_firmware(disk.id)) else {
             return Ok(None);
         };
         let state = File::options()
@@ -31,8 +35,8 @@ impl Parts {
             .write(true)
             .create(true)
             .truncate(false)
-            .open(disk.path.with_extension(FOLDER))?;
-        lend(&state)?;
+            .open(disk.path.with_extension(TPM_NAME))?;
+        grant_tool_access(&state)?;
         state.sync_all()?;
         let (qemu, control) = UnixStream::pair()?;
         let files = [OwnedFd::from(state), control.into()];
@@ -44,20 +48,25 @@ impl Parts {
             program: PROGRAM.into(),
             arguments: arguments.split(' ').map(str::to_owned).collect(),
             files: vec![state, control],
-            user: self.users.of(order.id)?,
+            user: self.users.get_or_assign(spec.id)?,
             group: Some(GROUP),
             lease: None,
         };
-        let settle = |guard| self.limits.set(order.id, guard, Share::of(order));
-        self.guard.start(&Folder::make(folder.file(FOLDER))?, order.id, (&config, files.into()), settle)?;
+        let apply_limits = |guard| self.limits.set(spec.id, guard, ProcessLimits::for_guest(spec));
+        self.guard.start(
+            &GuestDir::create(dir.file(TPM_NAME))?,
+            spec.id,
+            (&config, files.into()),
+            apply_limits,
+        )?;
         Ok(Some(qemu))
     }
 }
 
-/// Ends one that has outlived its guest.
-pub(super) async fn stop(guest: &Folder) -> io::Result<()> {
-    match Folder::find(guest.file(FOLDER))? {
-        Some(folder) => folder.clear().await,
+/// Kills a TPM process that has outlived its guest.
+pub(super) async fn stop(guest_dir: &GuestDir) -> io::Result<()> {
+    match GuestDir::open(guest_dir.file(TPM_NAME))? {
+        Some(dir) => dir.kill_processes().await,
         None => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! As whom guests run: each as a user that nobody else is, and that owns nothing.
+//! Allocates a dedicated UID, which owns no files, to each guest.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,59 +9,58 @@ use std::{
 
 use uuid::Uuid;
 
-use super::folder::{read, write};
+use super::folder::{read_json, write_json};
 
-/// How many there are from the first one on.
-const USERS: u32 = 65_536;
+const UID_COUNT: u32 = 65_536;
 
-/// The users of this machine's guests.
+/// The UIDs assigned to this node's guests.
 #[derive(Debug)]
 pub(super) struct Users {
     file: PathBuf,
     first: u32,
-    known: Mutex<BTreeMap<Uuid, u32>>,
+    assigned: Mutex<BTreeMap<Uuid, u32>>,
 }
 
 impl Users {
-    /// Those that guests have already.
-    pub(super) fn find(file: PathBuf, first: u32) -> io::Result<Self> {
-        let known = read(&file)?.unwrap_or_default();
-        Ok(Self { file, first, known: Mutex::new(known) })
+    /// Loads the existing assignments from `file`.
+    pub(super) fn load(file: PathBuf, first: u32) -> io::Result<Self> {
+        let assigned = read_json(&file)?.unwrap_or_default();
+        Ok(Self { file, first, assigned: Mutex::new(assigned) })
     }
 
-    /// The user of a guest, from now on the same one until it is forgotten.
-    pub(super) fn of(&self, guest: Uuid) -> io::Result<u32> {
-        let mut known = self.known();
-        if let Some(user) = known.get(&guest) {
+    /// Returns a guest's UID, allocating one on first use.
+    pub(super) fn get_or_assign(&self, guest: Uuid) -> io::Result<u32> {
+        let mut assigned = self.lock_assigned();
+        if let Some(user) = assigned.get(&guest) {
             return Ok(*user);
         }
-        let taken: BTreeSet<u32> = known.values().copied().collect();
-        let free = (self.first..self.first.saturating_add(USERS)).find(|user| !taken.contains(user));
+        let taken: BTreeSet<u32> = assigned.values().copied().collect();
+        let free = (self.first..self.first.saturating_add(UID_COUNT)).find(|user| !taken.contains(user));
         let user = free.ok_or_else(|| io::Error::other("all users for virtual machines are taken"))?;
-        known.insert(guest, user);
-        let written = write(&self.file, &*known);
-        if written.is_err() {
-            known.remove(&guest);
+        assigned.insert(guest, user);
+        let result = write_json(&self.file, &*assigned);
+        if result.is_err() {
+            assigned.remove(&guest);
         }
-        written.map(|()| user)
+        result.map(|()| user)
     }
 
-    pub(super) fn forget(&self, guest: Uuid) -> io::Result<()> {
-        let mut known = self.known();
-        match known.remove(&guest) {
-            Some(_) => write(&self.file, &*known),
+    pub(super) fn release(&self, guest: Uuid) -> io::Result<()> {
+        let mut assigned = self.lock_assigned();
+        match assigned.remove(&guest) {
+            Some(_) => write_json(&self.file, &*assigned),
             None => Ok(()),
         }
     }
 
-    /// All guests that have one.
-    pub(super) fn all(&self) -> BTreeSet<Uuid> {
-        self.known().keys().copied().collect()
+    /// Returns all guests that have a UID.
+    pub(super) fn guest_ids(&self) -> BTreeSet<Uuid> {
+        self.lock_assigned().keys().copied().collect()
     }
 
-    /// What a panic has left half done is at worst a user that nobody is.
-    fn known(&self) -> MutexGuard<'_, BTreeMap<Uuid, u32>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Ignores poisoning, because an interrupted update can at worst leak a UID.
+    fn lock_assigned(&self) -> MutexGuard<'_, BTreeMap<Uuid, u32>> {
+        self.assigned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -72,13 +71,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn guest_has_the_same_user_until_it_is_forgotten() {
-        let folder = TempDir::new().unwrap();
-        let find = || Users::find(folder.path().join("users.json"), 100).unwrap();
-        let ([a, b, c], users) = ([(); 3].map(|()| Uuid::now_v7()), find());
-        assert_eq!([a, b, a].map(|guest| users.of(guest).unwrap()), [100, 101, 100]);
-        users.forget(a).unwrap();
-        let users = find();
-        assert_eq!(([b, c].map(|guest| users.of(guest).unwrap()), users.all()), ([101, 100], [b, c].into()));
+    fn uid_is_stable_until_released() {
+        let dir = TempDir::new().unwrap();
+        let load = || Users::load(dir.path().join("users.json"), 100).unwrap();
+        let [a, b, c] = [(); 3].map(|()| Uuid::now_v7());
+        let users = load();
+        assert_eq!([a, b, a].map(|guest| users.get_or_assign(guest).unwrap()), [100, 101, 100]);
+        users.release(a).unwrap();
+        let users = load();
+        assert_eq!(
+            ([b, c].map(|guest| users.get_or_assign(guest).unwrap()), users.guest_ids()),
+            ([101, 100], [b, c].into())
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A connection to a guest's process or to its agent: both speak JSON, a value a line.
+//! Newline-delimited JSON over a Unix socket, as used by QMP and the guest agent.
 
 use std::{
     io::{self, IoSlice},
@@ -13,16 +13,15 @@ use tokio::{
     net::UnixStream,
 };
 
-/// Read at once.
-const PIECE_BYTES: usize = 16 << 10;
+const READ_BYTES: usize = 16 << 10;
 
-/// A connection.
+/// A line-oriented connection that can pass file descriptors.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct LineSocket {
     stream: UnixStream,
-    /// What was read of the next line, and maybe of others.
-    rest: BytesMut,
-    /// Nobody there is trusted with more of this process's memory.
+    /// Received bytes that have not been returned yet.
+    buffer: BytesMut,
+    /// Limits how much memory the untrusted peer can make this process use.
     line_bytes_max: usize,
 }
 
@@ -38,32 +37,33 @@ macro_rules! commands {
 }
 pub(super) use commands;
 
-/// A command as it is sent.
-pub(super) fn line<C: Command>(command: C) -> serde_json::Result<Vec<u8>> {
+/// Serializes a command, with its terminating newline.
+pub(super) fn encode_command<C: Command>(command: C) -> serde_json::Result<Vec<u8>> {
     let mut line = serde_json::to_vec(&Execute::<C, Never>::from(command))?;
     line.push(b'\n');
     Ok(line)
 }
 
-/// What a line answers to a command.
-pub(super) fn answer<C: Command>(line: &[u8]) -> serde_json::Result<Result<C::Ok, qapi_spec::Error>> {
+/// Parses the reply to a command.
+pub(super) fn decode_reply<C: Command>(line: &[u8]) -> serde_json::Result<Result<C::Ok, qapi_spec::Error>> {
     Ok(serde_json::from_slice::<Response<C::Ok>>(line)?.result())
 }
 
-impl Wire {
+impl LineSocket {
     pub(super) fn new(stream: UnixStream, line_bytes_max: usize) -> Self {
-        Self { stream, rest: BytesMut::new(), line_bytes_max }
+        Self { stream, buffer: BytesMut::new(), line_bytes_max }
     }
 
-    /// Sends a line, and an open file with it.
+    /// Sends a line, optionally with a file descriptor.
     pub(super) async fn send(&mut self, line: &[u8], file: Option<&OwnedFd>) -> io::Result<()> {
         let mut rest = line;
         if let Some(file) = file {
-            let (files, pieces) = ([file.as_raw_fd()], [IoSlice::new(line)]);
+            let files = [file.as_raw_fd()];
+            let buffers = [IoSlice::new(line)];
             let send = || {
                 let rights = [ControlMessage::ScmRights(&files)];
                 let sent =
-                    sendmsg::<()>(self.stream.as_raw_fd(), &pieces, &rights, MsgFlags::MSG_NOSIGNAL, None);
+                    sendmsg::<()>(self.stream.as_raw_fd(), &buffers, &rights, MsgFlags::MSG_NOSIGNAL, None);
                 sent.map_err(io::Error::from)
             };
             let bytes = self.stream.async_io(Interest::WRITABLE, send).await?;
@@ -72,24 +72,21 @@ impl Wire {
         self.stream.write_all(rest).await
     }
 
-    /// The next line. Nothing is lost if nobody waits for it to the end.
-    ///
-    /// # Errors
-    /// Also when there is none any more.
-    pub(super) async fn next(&mut self) -> io::Result<Vec<u8>> {
+    /// Reads the next line. Cancel-safe. EOF is an error.
+    pub(super) async fn read_line(&mut self) -> io::Result<Vec<u8>> {
         let mut searched = 0;
         loop {
-            let new = self.rest.iter().skip(searched).position(|byte| *byte == b'\n');
-            if let Some(end) = new {
-                // What comes behind it stays where it is: there may be very many lines.
-                return Ok(self.rest.split_to(searched + end + 1).into());
+            let newline = self.buffer.iter().skip(searched).position(|byte| *byte == b'\n');
+            if let Some(end) = newline {
+                // Split without moving the remainder, which may hold very many lines.
+                return Ok(self.buffer.split_to(searched + end + 1).into());
             }
-            searched = self.rest.len();
+            searched = self.buffer.len();
             if searched > self.line_bytes_max {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "a line has no end"));
             }
-            self.rest.reserve(PIECE_BYTES);
-            if self.stream.read_buf(&mut self.rest).await? == 0 {
+            self.buffer.reserve(READ_BYTES);
+            if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -109,57 +106,63 @@ mod tests {
     use crate::hypervisor::qmp::{DeviceDel, QueryStatus, Stop};
 
     #[tokio::test]
-    async fn lines_arrive_one_by_one_and_have_an_end() {
-        let (near, mut far) = UnixStream::pair().unwrap();
-        let mut wire = Wire::new(near, 10);
-        far.write_all(b"{}\n{\"a\":1}\n{").await.unwrap();
-        assert_eq!(wire.next().await.unwrap(), b"{}\n");
-        assert_eq!(wire.next().await.unwrap(), b"{\"a\":1}\n");
-        far.write_all(b"}\n").await.unwrap();
-        assert_eq!(wire.next().await.unwrap(), b"{}\n");
-        far.write_all(&[b' '; 100]).await.unwrap();
-        assert_eq!(wire.next().await.unwrap_err().kind(), io::ErrorKind::InvalidData);
+    async fn splits_lines_and_limits_their_length() {
+        let (local, mut peer) = UnixStream::pair().unwrap();
+        let mut wire = LineSocket::new(local, 10);
+        peer.write_all(b"{}\n{\"a\":1}\n{").await.unwrap();
+        assert_eq!(wire.read_line().await.unwrap(), b"{}\n");
+        assert_eq!(wire.read_line().await.unwrap(), b"{\"a\":1}\n");
+        peer.write_all(b"}\n").await.unwrap();
+        assert_eq!(wire.read_line().await.unwrap(), b"{}\n");
+        peer.write_all(&[b' '; 100]).await.unwrap();
+        assert_eq!(wire.read_line().await.unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 
     #[tokio::test]
-    async fn line_costs_no_more_when_many_others_wait() {
-        let (near, mut far) = UnixStream::pair().unwrap();
-        let mut wire = Wire::new(near, 10);
-        far.write_all(b"1\n2\n3\n4\n").await.unwrap();
-        wire.next().await.unwrap();
-        let others = wire.rest.as_ptr();
-        wire.next().await.unwrap();
-        assert_eq!(wire.rest.as_ptr(), others.wrapping_add(2), "they were copied");
+    async fn reading_line_does_not_move_buffered_data() {
+        let (local, mut peer) = UnixStream::pair().unwrap();
+        let mut wire = LineSocket::new(local, 10);
+        peer.write_all(b"1\n2\n3\n4\n").await.unwrap();
+        wire.read_line().await.unwrap();
+        let remainder = wire.buffer.as_ptr();
+        wire.read_line().await.unwrap();
+        assert_eq!(wire.buffer.as_ptr(), remainder.wrapping_add(2), "the buffered lines were copied");
     }
 
     #[tokio::test]
-    async fn file_goes_with_its_line() {
-        let (near, far) = UnixStream::pair().unwrap();
-        let mut wire = Wire::new(near, 10);
+    async fn descriptor_is_sent_with_line() {
+        let (local, peer) = UnixStream::pair().unwrap();
+        let mut wire = LineSocket::new(local, 10);
         let mut file = tempfile::NamedTempFile::new().unwrap();
         io::Write::write_all(&mut file, b"data").unwrap();
-        let open = OwnedFd::from(File::open(file.path()).unwrap());
-        wire.send(b"take this\n", Some(&open)).await.unwrap();
-        far.readable().await.unwrap();
-        let (mut text, mut room) = ([0; 64], cmsg_space!([i32; 1]));
-        let mut pieces = [io::IoSliceMut::new(&mut text)];
-        let received =
-            recvmsg::<()>(far.as_raw_fd(), &mut pieces, Some(&mut room), MsgFlags::MSG_CMSG_CLOEXEC).unwrap();
+        let fd = OwnedFd::from(File::open(file.path()).unwrap());
+        wire.send(b"take this\n", Some(&fd)).await.unwrap();
+        peer.readable().await.unwrap();
+        let mut text = [0; 64];
+        let mut control_buffer = cmsg_space!([i32; 1]);
+        let mut buffers = [io::IoSliceMut::new(&mut text)];
+        let received = recvmsg::<()>(
+            peer.as_raw_fd(),
+            &mut buffers,
+            Some(&mut control_buffer),
+            MsgFlags::MSG_CMSG_CLOEXEC,
+        )
+        .unwrap();
         let Some(ControlMessageOwned::ScmRights(files)) = received.cmsgs().unwrap().next() else { panic!() };
-        // SAFETY: the kernel has just made this descriptor, and nobody else knows its number.
-        let mut given = unsafe { File::from_raw_fd(files[0]) };
+        // SAFETY: the descriptor was just received and has no other owner.
+        let mut received_file = unsafe { File::from_raw_fd(files[0]) };
         let mut data = String::new();
-        given.read_to_string(&mut data).unwrap();
+        received_file.read_to_string(&mut data).unwrap();
         assert_eq!((data.as_str(), received.bytes), ("data", 10));
     }
 
     #[test]
-    fn answers_are_results_or_reasons() {
+    fn decodes_success_and_error_replies() {
         let status = br#"{"return": {"status": "running", "singlestep": false, "running": true}}"#;
-        assert!(answer::<QueryStatus>(status).unwrap().unwrap().running);
-        let refused = br#"{"error": {"class": "DeviceNotFound", "desc": "Device 'a' not found"}}"#;
-        let error = answer::<DeviceDel>(refused).unwrap().unwrap_err();
+        assert!(decode_reply::<QueryStatus>(status).unwrap().unwrap().running);
+        let failure = br#"{"error": {"class": "DeviceNotFound", "desc": "Device 'a' not found"}}"#;
+        let error = decode_reply::<DeviceDel>(failure).unwrap().unwrap_err();
         assert_eq!(error.class, qapi_spec::ErrorClass::DeviceNotFound);
-        assert_eq!(line(Stop {}).unwrap(), b"{\"execute\":\"stop\",\"arguments\":{}}\n");
+        assert_eq!(encode_command(Stop {}).unwrap(), b"{\"execute\":\"stop\",\"arguments\":{}}\n");
     }
 }

@@ -1,4 +1,4 @@
-//! Takes a disk out of an OVA or another tar archive. Names in it are only compared, and never become paths.
+//! Extracts a disk from an OVA or other tar archive. Member names are only compared, and never used as paths.
 
 use std::{
     fs::File,
@@ -6,32 +6,32 @@ use std::{
 };
 
 use super::{
-    ImageError, Refusal,
-    files::{apart, room},
-    writer::Written,
+    ImageError, InvalidImage,
+    files::{available_bytes, run_blocking},
+    writer::WrittenFile,
 };
 
-const DISK_ENDINGS: [&str; 8] = [".vmdk", ".qcow2", ".raw", ".img", ".vhd", ".vhdx", ".vdi", ".vmdk.gz"];
+const DISK_SUFFIXES: [&str; 8] = [".vmdk", ".qcow2", ".raw", ".img", ".vhd", ".vhdx", ".vdi", ".vmdk.gz"];
 const ENTRIES_MAX: usize = 1_000;
-/// Of a header with a long name or other attributes, which the reader holds in memory.
+/// The size limit for long-name and attribute headers, which the tar reader holds in memory.
 const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
 const COPY_STEP_BYTES: u64 = 16 << 20;
 
-/// Copies the member of this name to `output`; without a name, the only disk.
+/// Copies the named member to `output`. An empty name selects the archive's only disk.
 pub(super) async fn extract_disk(
-    archive: Written,
+    archive: WrittenFile,
     member: String,
     output: File,
     bytes_max: u64,
-) -> Result<Written, ImageError> {
+) -> Result<WrittenFile, ImageError> {
     let extracted =
-        apart(move || Ok(extract(&archive.file, &member, &output, bytes_max)?.map(|()| output))).await;
+        run_blocking(move || Ok(extract(&archive.file, &member, &output, bytes_max)?.map(|()| output))).await;
     let output = extracted.map_err(|error| match error.kind() {
-        io::ErrorKind::Other => Refusal::Damaged(error.to_string()).into(),
+        io::ErrorKind::Other => InvalidImage::Damaged(error.to_string()).into(),
         io::ErrorKind::FileTooLarge => ImageError::OverQuota,
         _ => ImageError::Disk(error),
     })??;
-    Ok(Written::read(output).await?)
+    Ok(WrittenFile::from_file(output).await?)
 }
 
 fn extract(
@@ -39,7 +39,7 @@ fn extract(
     member: &str,
     mut output: &File,
     bytes_max: u64,
-) -> io::Result<Result<(), Refusal>> {
+) -> io::Result<Result<(), InvalidImage>> {
     file.rewind()?;
     // A sparse member ends this raw walk early, with an error.
     let mut headers = tar::Archive::new(file);
@@ -50,28 +50,29 @@ fn extract(
         return Err(io::Error::other("a header of the archive is too large"));
     }
     file.rewind()?;
-    let (mut disks, mut is_found) = (Vec::new(), false);
+    let mut disks = Vec::new();
+    let mut is_found = false;
     for entry in tar::Archive::new(file).entries_with_seek()?.take(ENTRIES_MAX) {
         let mut entry = entry?;
         let name: String = String::from_utf8_lossy(&entry.path_bytes()).chars().take(255).collect();
-        let is_disk = DISK_ENDINGS.iter().any(|ending| name.to_ascii_lowercase().ends_with(ending));
+        let is_disk = DISK_SUFFIXES.iter().any(|suffix| name.to_ascii_lowercase().ends_with(suffix));
         if !is_found && (name == member || (member.is_empty() && is_disk)) {
             let needed = entry.size();
             if needed > bytes_max {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
-            if needed > room(output)? {
+            if needed > available_bytes(output)? {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             let found = copy_member(&mut entry, output)?;
             if found < needed {
-                return Ok(Err(Refusal::Truncated { found, needed }));
+                return Ok(Err(InvalidImage::Truncated { found, needed }));
             }
             is_found = found > 0;
         }
         disks.extend(is_disk.then_some(name));
         if entry.header().entry_type().is_gnu_sparse() {
-            // The headers behind it were not checked.
+            // The raw walk did not check the headers after a sparse member.
             break;
         }
     }
@@ -79,7 +80,7 @@ fn extract(
     Ok(if is_found && (disks.len() == 1 || !member.is_empty()) {
         Ok(())
     } else {
-        Err(Refusal::Members(disks))
+        Err(InvalidImage::Members(disks))
     })
 }
 
@@ -87,7 +88,7 @@ fn extract(
 fn copy_member(member: &mut impl Read, mut output: &File) -> io::Result<u64> {
     let mut total = 0;
     loop {
-        room(output)?;
+        available_bytes(output)?;
         match io::copy(&mut member.by_ref().take(COPY_STEP_BYTES), &mut output)? {
             0 => return Ok(total),
             copied => total += copied,

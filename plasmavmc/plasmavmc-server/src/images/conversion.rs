@@ -6,55 +6,53 @@ use tokio::time::sleep;
 
 use super::{
     ImageError, archive,
-    files::{apart, nameless, part, room},
-    headers::{Found, HEAD_BYTES, Kind, Qcow2, TAIL_BYTES, TAR, check, check_vhdx, find, settle},
-    refusal::Refusal,
+    files::{available_bytes, read_range, run_blocking, temp_file},
+    headers::{Detected, HEAD_BYTES, Kind, Qcow2, TAIL_BYTES, TAR, check, check_vhdx, detect, resolve_kind},
+    refusal::InvalidImage,
     tools::{QEMU_IMG, STDOUT, Tool, ToolError, stdin_as},
     truncation,
     upload::Uploaded,
-    writer::Written,
+    writer::WrittenFile,
 };
 use crate::metadata::records::Format;
 
-/// Disks have sectors.
 const SECTOR_BYTES: u64 = 512;
-/// Tools are given so long, and as long as a slow disk needs for the data.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// A tool's timeout is this plus the time that a slow disk needs for the data.
+const BASE_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_S_MIN: u64 = 4 << 20;
-/// What `qemu-img check` ends with when nothing is wrong but that some room is wasted.
-const LEAKED: i32 = 3;
+/// The exit code of `qemu-img check` for an image whose only problem is leaked clusters.
+const LEAKED_CLUSTERS_EXIT_CODE: i32 = 3;
 const FREE_SPACE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// An image as it is kept.
+/// An image in its storage format.
 #[derive(Debug)]
 pub(super) struct ConvertedImage {
     pub(super) format: Format,
-    /// 0: no disk is made of it.
+    /// The virtual disk size, or 0 for a kernel image.
     pub(super) disk_bytes: u64,
-    /// By their names below the image's id.
-    pub(super) parts: Vec<(&'static str, Written)>,
+    /// The files, with their object names relative to the image's ID.
+    pub(super) parts: Vec<(&'static str, WrittenFile)>,
 }
 
-/// Makes of what was sent what is kept. Files on their way are in `folder`, without names.
-///
-/// # Errors
-/// When the image is refused, and when there is no room for it.
-pub(super) async fn keep(
-    sent: Uploaded,
-    named: Option<Kind>,
+/// Validates an upload and converts it to its storage format, using unnamed temporary files in `dir`.
+pub(super) async fn convert_upload(
+    upload: Uploaded,
+    declared: Option<Kind>,
     member: &str,
-    folder: &Path,
+    dir: &Path,
     bytes_max: u64,
 ) -> Result<ConvertedImage, ImageError> {
-    let Uploaded { image, initrd } = sent;
-    let mut image = unpacked(image, folder, bytes_max).await?;
-    if find(&part(&image.file, 0, HEAD_BYTES)?, &[]) == Found::Archive(TAR) && named != Some(Kind::Raw) {
-        let disk = archive::extract_disk(image, member.to_owned(), nameless(folder)?, bytes_max).await?;
-        image = unpacked(disk, folder, bytes_max).await?;
+    let Uploaded { image, initrd } = upload;
+    let mut image = decompress(image, dir, bytes_max).await?;
+    if detect(&read_range(&image.file, 0, HEAD_BYTES)?, &[]) == Detected::Archive(TAR)
+        && declared != Some(Kind::Raw)
+    {
+        let disk = archive::extract_disk(image, member.to_owned(), temp_file(dir)?, bytes_max).await?;
+        image = decompress(disk, dir, bytes_max).await?;
     }
-    let (image, kind) = recognised(image, named).await?;
-    if named != Some(Kind::Raw) {
-        truncation::check(&image, kind, nameless(folder)?).await?;
+    let (image, kind) = identify_format(image, declared).await?;
+    if declared != Some(Kind::Raw) {
+        truncation::check(&image, kind, temp_file(dir)?).await?;
     }
     if kind == Kind::Kernel {
         let initrd = initrd.map(|initrd| ("initrd", initrd));
@@ -62,43 +60,45 @@ pub(super) async fn keep(
         return Ok(ConvertedImage { format: Format::Kernel, disk_bytes: 0, parts });
     }
     if initrd.is_some() {
-        return Err(Refusal::Initrd(kind).into());
+        return Err(InvalidImage::UnexpectedInitrd(kind).into());
     }
     let (format, disk) = match kind {
-        Kind::Raw => (Format::Raw, padded(image).await?),
-        Kind::Iso => (Format::Iso, padded(image).await?),
-        Kind::Qcow2 => (Format::Qcow2, checked(image).await?),
-        _ => (Format::Qcow2, converted(image, kind, folder, bytes_max).await?),
+        Kind::Raw => (Format::Raw, pad_to_sector(image).await?),
+        Kind::Iso => (Format::Iso, pad_to_sector(image).await?),
+        Kind::Qcow2 => (Format::Qcow2, verify_qcow2(image).await?),
+        _ => (Format::Qcow2, convert_to_qcow2(image, kind, dir, bytes_max).await?),
     };
-    let disk_bytes = if format == Format::Qcow2 { size(&disk)? } else { disk.bytes };
+    let disk_bytes = if format == Format::Qcow2 { virtual_size(&disk)? } else { disk.bytes };
     Ok(ConvertedImage { format, disk_bytes, parts: vec![("disk", disk)] })
 }
 
-/// What a compressed file has in it; another file as it is.
-async fn unpacked(sent: Written, folder: &Path, bytes_max: u64) -> Result<Written, ImageError> {
-    let Found::Packed(program) = find(&part(&sent.file, 0, HEAD_BYTES)?, &[]) else { return Ok(sent) };
+/// Decompresses a file, or returns it unchanged if it is not compressed.
+async fn decompress(upload: WrittenFile, dir: &Path, bytes_max: u64) -> Result<WrittenFile, ImageError> {
+    let Detected::Compressed(program) = detect(&read_range(&upload.file, 0, HEAD_BYTES)?, &[]) else {
+        return Ok(upload);
+    };
     let arguments: &[&str] = if program == "zstd" { &["-dcq", "--sparse"] } else { &["-dc"] };
-    // How much is in it, it does not say.
-    let patience = patience(sent.bytes.saturating_mul(16));
-    let input = Some(&sent.file);
-    let tool = Tool { program, arguments, input, output: None, output_bytes_max: bytes_max, patience };
-    match run_into_file(tool, folder).await {
-        Err(ImageError::Tool(ToolError::Missing(_))) => Err(ImageError::Packed(program)),
+    // The decompressed size is unknown, so estimate it.
+    let time_limit = tool_timeout(upload.bytes.saturating_mul(16));
+    let input = Some(&upload.file);
+    let tool = Tool { program, arguments, input, output: None, output_bytes_max: bytes_max, time_limit };
+    match run_into_file(tool, dir).await {
+        Err(ImageError::Tool(ToolError::Missing(_))) => Err(ImageError::NoDecompressor(program)),
         result => result,
     }
 }
 
 /// Runs a tool whose output limit is the project's remaining quota, and returns its output.
-async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<Written, ImageError> {
-    let output = nameless(dir)?;
-    let free_bytes = room(&output)?;
+async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<WrittenFile, ImageError> {
+    let output = temp_file(dir)?;
+    let free_bytes = available_bytes(&output)?;
     let quota_bytes = tool.output_bytes_max;
     let tool = Tool { output: Some(&output), output_bytes_max: quota_bytes.min(free_bytes), ..tool };
     // Concurrent imports all start with the same free space, and together would take the guests' reserve.
     let disk_full = async {
         loop {
             sleep(FREE_SPACE_INTERVAL).await;
-            if let Err(error) = room(&output) {
+            if let Err(error) = available_bytes(&output) {
                 return error;
             }
         }
@@ -108,19 +108,22 @@ async fn run_into_file(tool: Tool<'_>, dir: &Path) -> Result<Written, ImageError
         error = disk_full => return Err(error.into()),
     };
     match result {
-        Ok(()) => Ok(Written::read(output).await?),
-        Err(ToolError::NoRoom(_)) if quota_bytes < free_bytes => Err(ImageError::OverQuota),
-        Err(ToolError::Failed { words, .. }) => Err(Refusal::Damaged(words).into()),
+        Ok(()) => Ok(WrittenFile::from_file(output).await?),
+        Err(ToolError::NoSpace(_)) if quota_bytes < free_bytes => Err(ImageError::OverQuota),
+        Err(ToolError::Failed { message, .. }) => Err(InvalidImage::Damaged(message).into()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// What an image is, if it may be opened as that.
-async fn recognised(image: Written, named: Option<Kind>) -> Result<(Written, Kind), ImageError> {
-    let looked = apart(move || {
-        let head = part(&image.file, 0, HEAD_BYTES)?;
-        let tail = part(&image.file, image.bytes.saturating_sub(TAIL_BYTES as u64), TAIL_BYTES)?;
-        let kind = settle(find(&head, &tail), named)
+/// Detects an image's format and checks that it is safe to open.
+async fn identify_format(
+    image: WrittenFile,
+    declared: Option<Kind>,
+) -> Result<(WrittenFile, Kind), ImageError> {
+    let inspection = run_blocking(move || {
+        let head = read_range(&image.file, 0, HEAD_BYTES)?;
+        let tail = read_range(&image.file, image.bytes.saturating_sub(TAIL_BYTES as u64), TAIL_BYTES)?;
+        let kind = resolve_kind(detect(&head, &tail), declared)
             .and_then(|kind| check(kind, &head, &tail, image.bytes).map(|()| kind));
         let kind = match kind {
             Ok(Kind::Vhdx) => check_vhdx(&image.file)?.map(|()| Kind::Vhdx),
@@ -128,50 +131,55 @@ async fn recognised(image: Written, named: Option<Kind>) -> Result<(Written, Kin
         };
         Ok((image, kind))
     });
-    let (image, kind) = looked.await?;
+    let (image, kind) = inspection.await?;
     Ok((image, kind?))
 }
 
-/// A disk that ends with a whole sector.
-async fn padded(disk: Written) -> Result<Written, ImageError> {
+/// Pads a disk to a whole number of sectors.
+async fn pad_to_sector(disk: WrittenFile) -> Result<WrittenFile, ImageError> {
     let bytes = disk.bytes.next_multiple_of(SECTOR_BYTES);
     if bytes == disk.bytes {
         return Ok(disk);
     }
     disk.file.set_len(bytes)?;
-    Ok(Written::read(disk.file).await?)
+    Ok(WrittenFile::from_file(disk.file).await?)
 }
 
-/// A disk of which QEMU says that its tables are in order.
-async fn checked(disk: Written) -> Result<Written, ImageError> {
+/// Verifies a qcow2 file with `qemu-img check`.
+async fn verify_qcow2(disk: WrittenFile) -> Result<WrittenFile, ImageError> {
     let image = stdin_as("qcow2");
-    let (arguments, patience): (&[&str], _) = (&["check", "-q", &image], patience(disk.bytes));
+    let arguments: &[&str] = &["check", "-q", &image];
+    let time_limit = tool_timeout(disk.bytes);
     let input = Some(&disk.file);
-    let tool = Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: 0, patience };
+    let tool = Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: 0, time_limit };
     match tool.run().await {
-        Ok(()) | Err(ToolError::Failed { code: Some(LEAKED), .. }) => Ok(disk),
-        Err(ToolError::Failed { words, .. }) => Err(Refusal::Damaged(words).into()),
+        Ok(()) | Err(ToolError::Failed { code: Some(LEAKED_CLUSTERS_EXIT_CODE), .. }) => Ok(disk),
+        Err(ToolError::Failed { message, .. }) => Err(InvalidImage::Damaged(message).into()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// A disk in QEMU's own format, made of one in another.
-async fn converted(image: Written, kind: Kind, folder: &Path, bytes_max: u64) -> Result<Written, ImageError> {
+async fn convert_to_qcow2(
+    image: WrittenFile,
+    kind: Kind,
+    dir: &Path,
+    bytes_max: u64,
+) -> Result<WrittenFile, ImageError> {
     let source = stdin_as(kind.driver());
-    let patience = patience(image.bytes.saturating_mul(4));
+    let time_limit = tool_timeout(image.bytes.saturating_mul(4));
     let arguments: &[&str] = &["convert", "-q", "-O", "qcow2", &source, STDOUT];
     let input = Some(&image.file);
     let tool =
-        Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: bytes_max, patience };
-    run_into_file(tool, folder).await
+        Tool { program: QEMU_IMG, arguments, input, output: None, output_bytes_max: bytes_max, time_limit };
+    run_into_file(tool, dir).await
 }
 
-/// How large a disk is.
-fn size(disk: &Written) -> Result<u64, ImageError> {
-    let header = Qcow2::read(&part(&disk.file, 0, HEAD_BYTES)?, disk.bytes)?;
+/// Returns a qcow2 file's virtual size, rounded up to whole sectors.
+fn virtual_size(disk: &WrittenFile) -> Result<u64, ImageError> {
+    let header = Qcow2::read(&read_range(&disk.file, 0, HEAD_BYTES)?, disk.bytes)?;
     Ok(header.disk_bytes.next_multiple_of(SECTOR_BYTES))
 }
 
-pub(super) fn patience(bytes: u64) -> Duration {
-    TIMEOUT + Duration::from_secs(bytes / BYTES_PER_S_MIN)
+pub(super) fn tool_timeout(bytes: u64) -> Duration {
+    BASE_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_S_MIN)
 }

@@ -1,7 +1,8 @@
-//! The machine's own copies of images: below `images/`, in a folder for each, complete or absent.
+//! The node's image cache: one directory per image under `images/`, whose files are either complete or
+//! absent.
 //!
-//! A copy that is complete is dated to a second after 1970, as the store of Nix has it. One with another date was copied, or changed by somebody,
-//! and is read before it is used.
+//! As in the Nix store, a verified file has its modification time set to one second after the epoch. A file
+//! with any other time was copied or modified, and is hashed again before use.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -20,53 +21,53 @@ use futures::{
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::{ImageError, fetch::fetch, files::apart, storage::Storage, writer::digest};
+use super::{ImageError, fetch::fetch, files::run_blocking, storage::Storage, writer::digest};
 use crate::metadata::records::PartRecord;
 
-/// Whoever has asked for a copy has so long to make something of it.
-const USED_SOON: Duration = Duration::from_secs(600);
+/// A requested image is protected from eviction for this long, so that the caller can start using it.
+const EVICTION_GRACE: Duration = Duration::from_secs(600);
 
 /// The parts of an image, by their names.
 pub(super) type Parts = BTreeMap<String, PartRecord>;
-type Fetched = Result<(), Arc<ImageError>>;
-type Fetching = BoxFuture<'static, Fetched>;
+type FetchResult = Result<(), Arc<ImageError>>;
+type FetchFuture = BoxFuture<'static, FetchResult>;
 
 #[derive(Debug)]
-pub(super) struct Copies {
-    folder: PathBuf,
-    asked: Mutex<HashMap<Uuid, Asked>>,
+pub(super) struct ImageCache {
+    dir: PathBuf,
+    requests: Mutex<HashMap<Uuid, RecentRequest>>,
 }
 
-/// A copy that was asked for.
+/// A recent request for an image.
 #[derive(Debug)]
-struct Asked {
-    at: Instant,
-    /// There as long as somebody waits for it.
-    fetching: Option<WeakShared<Fetching>>,
+struct RecentRequest {
+    requested_at: Instant,
+    /// The shared download, which lives only while a caller awaits it.
+    download: Option<WeakShared<FetchFuture>>,
     percent: watch::Receiver<u8>,
 }
 
-impl Copies {
-    pub(super) fn new(folder: PathBuf) -> Self {
-        Self { folder, asked: Mutex::default() }
+impl ImageCache {
+    pub(super) fn new(dir: PathBuf) -> Self {
+        Self { dir, requests: Mutex::default() }
     }
 
     pub(super) fn path(&self, id: Uuid, name: &str) -> PathBuf {
-        self.folder.join(id.to_string()).join(name)
+        self.dir.join(id.to_string()).join(name)
     }
 
-    /// Gets what is not there, together with everybody else who waits for it. `None`: there is no object storage.
+    /// Downloads an image's missing parts. Concurrent callers share one download.
     pub(super) async fn get(
         &self,
         id: Uuid,
         parts: &Parts,
         storage: Option<Arc<Storage>>,
         progress: &(dyn Fn(u8) + Send + Sync),
-    ) -> Fetched {
-        let (mut fetching, mut percent) = self.join(id, parts, storage);
+    ) -> FetchResult {
+        let (mut download, mut percent) = self.join_or_start(id, parts, storage);
         loop {
             tokio::select! {
-                fetched = &mut fetching => return fetched,
+                result = &mut download => return result,
                 Ok(()) = percent.changed() => {
                     let percent = *percent.borrow_and_update();
                     progress(percent);
@@ -75,97 +76,104 @@ impl Copies {
         }
     }
 
-    /// What is being done to get a copy, which begins if nobody has asked for it yet.
-    fn join(
+    /// Returns the image's download in progress, or creates one.
+    fn join_or_start(
         &self,
         id: Uuid,
         parts: &Parts,
         storage: Option<Arc<Storage>>,
-    ) -> (Shared<Fetching>, watch::Receiver<u8>) {
-        let mut asked = self.lock();
-        if let Some(known) = asked.get_mut(&id) {
-            known.at = Instant::now();
-            if let Some(fetching) = known.fetching.as_ref().and_then(WeakShared::upgrade) {
-                return (fetching, known.percent.clone());
+    ) -> (Shared<FetchFuture>, watch::Receiver<u8>) {
+        let mut requests = self.lock();
+        if let Some(request) = requests.get_mut(&id) {
+            request.requested_at = Instant::now();
+            if let Some(download) = request.download.as_ref().and_then(WeakShared::upgrade) {
+                return (download, request.percent.clone());
             }
         }
-        let (told, percent) = watch::channel(0);
-        let (folder, parts) = (self.folder.join(id.to_string()), parts.clone());
-        let fetching = async move {
-            let missing = missing(folder.clone(), parts).await?;
+        let (progress_sender, percent) = watch::channel(0);
+        let dir = self.dir.join(id.to_string());
+        let parts = parts.clone();
+        let download = async move {
+            let missing = missing_parts(dir.clone(), parts).await?;
             if !missing.is_empty() {
-                fetch(id, &folder, &missing, storage.as_deref(), &told).await?;
+                fetch(id, &dir, &missing, storage.as_deref(), &progress_sender).await?;
             }
             Ok::<(), ImageError>(())
         };
-        let fetching = fetching.map(|fetched| fetched.map_err(Arc::new)).boxed().shared();
-        let known = Asked { at: Instant::now(), fetching: fetching.downgrade(), percent: percent.clone() };
-        asked.insert(id, known);
-        (fetching, percent)
+        let download = download.map(|result| result.map_err(Arc::new)).boxed().shared();
+        let request = RecentRequest {
+            requested_at: Instant::now(),
+            download: download.downgrade(),
+            percent: percent.clone(),
+        };
+        requests.insert(id, request);
+        (download, percent)
     }
 
-    /// How many there are, and how many bytes they have.
-    pub(super) fn taken(&self) -> (u64, u64) {
-        let (mut count, mut bytes) = (0, 0);
-        // What cannot be looked at has just gone.
-        for copy in fs::read_dir(&self.folder).into_iter().flatten().flatten() {
-            let files = fs::read_dir(copy.path()).into_iter().flatten().flatten();
+    /// Returns the number of cached images and their total size in bytes.
+    pub(super) fn usage(&self) -> (u64, u64) {
+        let mut count = 0;
+        let mut bytes = 0;
+        // Skip unreadable entries, which were deleted concurrently.
+        for image_dir in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+            let files = fs::read_dir(image_dir.path()).into_iter().flatten().flatten();
             bytes += files.filter_map(|file| Some(file.metadata().ok()?.len())).sum::<u64>();
             count += 1;
         }
         (count, bytes)
     }
 
-    /// Deletes all copies but those that are used, and those that somebody has just asked for.
-    pub(super) fn keep_only(&self, used: &BTreeSet<Uuid>) -> io::Result<()> {
-        for gone in self.set_aside(used)? {
-            fs::remove_dir_all(gone)?;
+    /// Deletes all images except those in `used` and those requested recently.
+    pub(super) fn evict_unused(&self, used: &BTreeSet<Uuid>) -> io::Result<()> {
+        for evicted in self.rename_evicted(used)? {
+            fs::remove_dir_all(evicted)?;
         }
         Ok(())
     }
 
-    /// Renames what is to go. Whoever asks for it from now on does not find half of it.
-    fn set_aside(&self, used: &BTreeSet<Uuid>) -> io::Result<Vec<PathBuf>> {
-        if !self.folder.try_exists()? {
+    /// Renames the directories to be deleted, so that a new request never sees a partly deleted image.
+    fn rename_evicted(&self, used: &BTreeSet<Uuid>) -> io::Result<Vec<PathBuf>> {
+        if !self.dir.try_exists()? {
             return Ok(Vec::new());
         }
-        let mut asked = self.lock();
-        asked.retain(|_, known| known.at.elapsed() < USED_SOON || known.is_wanted());
-        let mut gone = Vec::new();
-        for entry in fs::read_dir(&self.folder)? {
+        let mut requests = self.lock();
+        requests
+            .retain(|_, request| request.requested_at.elapsed() < EVICTION_GRACE || request.is_in_flight());
+        let mut evicted = Vec::new();
+        for entry in fs::read_dir(&self.dir)? {
             let path = entry?.path();
             let id =
                 path.file_name().and_then(|name| name.to_str()).and_then(|name| name.parse::<Uuid>().ok());
             match id {
-                Some(id) if used.contains(&id) || asked.contains_key(&id) => {}
+                Some(id) if used.contains(&id) || requests.contains_key(&id) => {}
                 Some(_) => {
-                    let aside = path.with_extension("gone");
-                    fs::rename(&path, &aside)?;
-                    gone.push(aside);
+                    let renamed = path.with_extension("gone");
+                    fs::rename(&path, &renamed)?;
+                    evicted.push(renamed);
                 }
-                None => gone.push(path),
+                None => evicted.push(path),
             }
         }
-        Ok(gone)
+        Ok(evicted)
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, Asked>> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Asked {
-    fn is_wanted(&self) -> bool {
-        self.fetching.as_ref().is_some_and(|fetching| fetching.upgrade().is_some())
+    fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, RecentRequest>> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The parts that are not there as they should be.
-async fn missing(folder: PathBuf, parts: Parts) -> io::Result<Parts> {
-    apart(move || {
+impl RecentRequest {
+    fn is_in_flight(&self) -> bool {
+        self.download.as_ref().is_some_and(|download| download.upgrade().is_some())
+    }
+}
+
+/// Returns the parts that are absent or corrupt.
+async fn missing_parts(dir: PathBuf, parts: Parts) -> io::Result<Parts> {
+    run_blocking(move || {
         let mut missing = Parts::new();
         for (name, part) in parts {
-            if !is_complete(&folder.join(&name), &part)? {
+            if !is_complete(&dir.join(&name), &part)? {
                 missing.insert(name, part);
             }
         }
@@ -179,28 +187,28 @@ fn is_complete(path: &Path, part: &PartRecord) -> io::Result<bool> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         file => file?,
     };
-    let about = file.metadata()?;
-    if about.len() != part.bytes {
+    let metadata = file.metadata()?;
+    if metadata.len() != part.bytes {
         return Ok(false);
     }
-    if about.modified()? == complete() {
+    if metadata.modified()? == sealed_mtime() {
         return Ok(true);
     }
-    let is_same = digest(&file)?.1 == part.sha256;
-    if is_same {
+    let digest_matches = digest(&file)?.1 == part.sha256;
+    if digest_matches {
         seal(&file)?;
     }
-    Ok(is_same)
+    Ok(digest_matches)
 }
 
-/// Says of a file that it is complete. Nobody changes it any more.
+/// Marks a file as verified and makes it read-only.
 pub(super) fn seal(file: &File) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(0o400))?;
-    file.set_modified(complete())
+    file.set_modified(sealed_mtime())
 }
 
-/// When a complete copy was written, as it says.
-fn complete() -> SystemTime {
+/// The modification time that marks a verified file.
+fn sealed_mtime() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(1)
 }
 
@@ -213,38 +221,38 @@ mod tests {
     }
 
     #[test]
-    fn copy_that_was_touched_is_read_before_it_is_used() {
+    fn unsealed_file_is_verified_before_use() {
         let abc = part("abc", "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("disk");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("disk");
         assert!(!is_complete(&path, &abc).unwrap());
-        for (text, is_whole) in [("ab", false), ("abd", false), ("abc", true)] {
+        for (text, expected) in [("ab", false), ("abd", false), ("abc", true)] {
             fs::write(&path, text).unwrap();
-            assert_eq!(is_complete(&path, &abc).unwrap(), is_whole, "{text}");
+            assert_eq!(is_complete(&path, &abc).unwrap(), expected, "{text}");
         }
-        let about = fs::metadata(&path).unwrap();
-        assert_eq!(about.modified().unwrap(), complete());
-        assert_eq!(about.permissions().mode() & 0o777, 0o400);
+        let metadata = fs::metadata(&path).unwrap();
+        assert_eq!(metadata.modified().unwrap(), sealed_mtime());
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o400);
         assert!(is_complete(&path, &abc).unwrap());
     }
 
     #[test]
-    fn copies_that_nobody_needs_are_deleted() {
-        let folder = tempfile::tempdir().unwrap();
-        let copies = Copies::new(folder.path().to_owned());
-        let [used, asked, unused] = [(); 3].map(|()| Uuid::now_v7());
-        for id in [used, asked, unused] {
-            fs::create_dir(folder.path().join(id.to_string())).unwrap();
-            fs::write(copies.path(id, "disk"), "abc").unwrap();
+    fn unused_images_are_evicted() {
+        let dir = tempfile::tempdir().unwrap();
+        let cache = ImageCache::new(dir.path().to_owned());
+        let [used, requested, unused] = [(); 3].map(|()| Uuid::now_v7());
+        for id in [used, requested, unused] {
+            fs::create_dir(dir.path().join(id.to_string())).unwrap();
+            fs::write(cache.path(id, "disk"), "abc").unwrap();
         }
-        fs::create_dir(folder.path().join(format!("{}.gone", Uuid::now_v7()))).unwrap();
-        drop(copies.join(asked, &Parts::new(), None));
-        assert_eq!(copies.taken(), (4, 9));
-        copies.keep_only(&[used].into()).unwrap();
-        assert_eq!(copies.taken(), (2, 6));
-        let left: BTreeSet<_> =
-            fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-        let expected = [used, asked].map(|id| folder.path().join(id.to_string()));
-        assert_eq!(left, expected.into());
+        fs::create_dir(dir.path().join(format!("{}.gone", Uuid::now_v7()))).unwrap();
+        drop(cache.join_or_start(requested, &Parts::new(), None));
+        assert_eq!(cache.usage(), (4, 9));
+        cache.evict_unused(&[used].into()).unwrap();
+        assert_eq!(cache.usage(), (2, 6));
+        let remaining: BTreeSet<_> =
+            fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
+        let expected = [used, requested].map(|id| dir.path().join(id.to_string()));
+        assert_eq!(remaining, expected.into());
     }
 }

@@ -1,4 +1,5 @@
-//! Fetches images from object storage. A file is there when it has the digest that its image's record names, and not before.
+//! Downloads images from object storage. A file gets its name only after its digest matches the image's
+//! record.
 
 use std::{
     fs,
@@ -15,77 +16,77 @@ use uuid::Uuid;
 use super::{
     ImageError,
     copies::{Parts, seal},
-    files::apart,
+    files::run_blocking,
     storage::Storage,
-    writer::{Writer, Written},
+    writer::{Writer, WrittenFile},
 };
 use crate::metadata::records::PartRecord;
 
-/// Fetches parts of an image into a folder, and tells how many percent of them are there.
+/// Downloads parts of an image into `dir`, reporting the percentage done.
 pub(super) async fn fetch(
     id: Uuid,
-    folder: &Path,
+    dir: &Path,
     parts: &Parts,
     storage: Option<&Storage>,
-    told: &watch::Sender<u8>,
+    progress_sender: &watch::Sender<u8>,
 ) -> Result<(), ImageError> {
     let storage = storage.ok_or(ImageError::NoStorage)?;
-    fs::create_dir_all(folder)?;
+    fs::create_dir_all(dir)?;
     let total: u64 = parts.values().map(|part| part.bytes).sum();
-    let mut before = 0;
+    let mut completed_bytes = 0;
     for (name, part) in parts {
-        let progress = |bytes: u64| tell(told, before + bytes, total);
-        let whole = WholeFile::create(&folder.join(name))?;
-        let writer = Writer::begin(whole.file()?)?;
-        let written = receive(storage, (id, name), part, writer, progress).await?;
+        let progress = |bytes: u64| report_progress(progress_sender, completed_bytes + bytes, total);
+        let pending_file = WholeFile::create(&dir.join(name))?;
+        let writer = Writer::start(pending_file.file()?)?;
+        let written = download_part(storage, (id, name), part, writer, progress).await?;
         if written.sha256 != part.sha256 {
             return Err(S3Error::Changed.into());
         }
-        apart(move || {
+        run_blocking(move || {
             seal(&written.file)?;
-            whole.finish()
+            pending_file.finish()
         })
         .await?;
-        before += part.bytes;
+        completed_bytes += part.bytes;
     }
     Ok(())
 }
 
-/// Writes all of an object. Where an answer breaks off, the rest is asked for, as long as something comes.
-async fn receive(
+/// Downloads one object, resuming after interruptions as long as each attempt makes progress.
+async fn download_part(
     storage: &Storage,
     (id, name): (Uuid, &str),
     part: &PartRecord,
     mut writer: Writer,
     progress: impl Fn(u64),
-) -> Result<Written, ImageError> {
-    let mut at = 0;
-    while at < part.bytes {
-        let begun = at;
-        let mut data = storage.open(id, name, at..part.bytes).await?;
-        let end: io::Error = loop {
+) -> Result<WrittenFile, ImageError> {
+    let mut offset = 0;
+    while offset < part.bytes {
+        let start_offset = offset;
+        let mut data = storage.open(id, name, offset..part.bytes).await?;
+        let stream_error: io::Error = loop {
             match data.try_next().await {
-                Ok(Some(piece)) => {
-                    at += piece.len() as u64;
-                    progress(at);
-                    writer.write(piece).await?;
+                Ok(Some(chunk)) => {
+                    offset += chunk.len() as u64;
+                    progress(offset);
+                    writer.write(chunk).await?;
                 }
                 Ok(None) => break ErrorKind::UnexpectedEof.into(),
                 Err(error) => break error,
             }
         };
-        if at == begun {
-            return Err(S3Error::Broken(end).into());
+        if offset == start_offset {
+            return Err(S3Error::Broken(stream_error).into());
         }
     }
-    Ok(writer.end().await?)
+    Ok(writer.finish().await?)
 }
 
-fn tell(told: &watch::Sender<u8>, bytes: u64, total: u64) {
+fn report_progress(progress_sender: &watch::Sender<u8>, bytes: u64, total: u64) {
     let percent = u8::try_from(bytes * 100 / total.max(1)).unwrap_or(100).min(100);
-    told.send_if_modified(|known| {
-        let is_news = *known != percent;
-        *known = percent;
-        is_news
+    progress_sender.send_if_modified(|current| {
+        let has_changed = *current != percent;
+        *current = percent;
+        has_changed
     });
 }

@@ -1,4 +1,4 @@
-//! Files of images on this machine's disk. Until they are complete they have no name, so nothing is left over, whatever ends the process.
+//! Helpers for local image files. Incomplete files have no name, so a crash leaves nothing behind.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -12,11 +12,11 @@ use tokio::task::spawn_blocking;
 
 use super::tools;
 
-/// Guests write to the same disk, and fail when nothing is left of it.
+/// Space kept free for guests, which write to the same file system.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
-/// Does what would hold others up on a thread of its own.
-pub(crate) async fn apart<T: Send + 'static>(
+/// Runs blocking I/O on tokio's blocking thread pool.
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     // Boxed, so that tokio's task code is compiled per result type, not per caller.
@@ -24,40 +24,38 @@ pub(crate) async fn apart<T: Send + 'static>(
     spawn_blocking(work).await?
 }
 
-/// A file for a while, which tools may get.
-pub(super) fn nameless(folder: &Path) -> io::Result<File> {
-    let file = tempfile::tempfile_in(folder)?;
-    tools::lend(&file)?;
+/// Creates an unnamed temporary file that sandboxed tools can open.
+pub(super) fn temp_file(dir: &Path) -> io::Result<File> {
+    let file = tempfile::tempfile_in(dir)?;
+    tools::grant_tool_access(&file)?;
     Ok(file)
 }
 
-/// How much images may still take on the disk of a file.
-///
-/// # Errors
-/// Also when that is nothing.
-pub(crate) fn room(file: &File) -> io::Result<u64> {
+/// Returns the space available to images on the file's file system. Fails if only the guests' reserve is
+/// left.
+pub(crate) fn available_bytes(file: &File) -> io::Result<u64> {
     let disk = fstatvfs(file)?;
     let free = disk.blocks_available() * disk.fragment_size();
-    free.checked_sub(FREE_BYTES_MIN).filter(|room| *room > 0).ok_or_else(|| {
-        let words = format!("the disk has {} MiB left, and 1 GiB stays free for guests", free >> 20);
-        io::Error::new(ErrorKind::StorageFull, words)
+    free.checked_sub(FREE_BYTES_MIN).filter(|available| *available > 0).ok_or_else(|| {
+        let message = format!("the disk has {} MiB left, and 1 GiB stays free for guests", free >> 20);
+        io::Error::new(ErrorKind::StorageFull, message)
     })
 }
 
-/// A folder into which only this process looks.
-pub(crate) fn private_folder(folder: &Path) -> io::Result<()> {
-    if let Some(parent) = folder.parent() {
+/// Creates a directory that only its owner can access.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    if let Some(parent) = dir.parent() {
         fs::create_dir_all(parent)?;
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(folder)
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)
 }
 
-/// A part of a file, or what there is of it.
-pub(crate) fn part(file: &File, at: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let rest = file.metadata()?.len().saturating_sub(at);
+/// Reads up to `bytes_max` bytes at `offset`, stopping at the end of the file.
+pub(crate) fn read_range(file: &File, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let rest = file.metadata()?.len().saturating_sub(offset);
     let bytes = usize::try_from(rest).map_or(bytes_max, |rest| rest.min(bytes_max));
     let mut data = vec![0; bytes];
-    file.read_exact_at(&mut data, at)?;
+    file.read_exact_at(&mut data, offset)?;
     Ok(data)
 }
 
@@ -66,11 +64,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn part_ends_where_its_file_does() {
+    fn read_range_stops_at_end_of_file() {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"0123456789", 0).unwrap();
-        for (at, bytes, expected) in [(0, 3, "012"), (8, 5, "89"), (20, 5, "")] {
-            assert_eq!(part(&file, at, bytes).unwrap(), expected.as_bytes());
+        for (offset, bytes, expected) in [(0, 3, "012"), (8, 5, "89"), (20, 5, "")] {
+            assert_eq!(read_range(&file, offset, bytes).unwrap(), expected.as_bytes());
         }
     }
 }

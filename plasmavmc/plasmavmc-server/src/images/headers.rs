@@ -1,7 +1,8 @@
 //! Detects an image's format and rejects unsafe files by their headers, before any tool opens them.
 //!
-//! Formats of disks can name other files. Whoever opens such an image reads those as well, with all rights that he has, and hands out what
-//! is in them. So what names others is refused here, by code that reads a few numbers and opens nothing.
+//! Disk formats can reference other files. A tool that opens such an image reads those files with its own
+//! privileges and exposes their contents. This module rejects such references by parsing only a few header
+//! fields.
 
 mod qcow2;
 mod vhdx;
@@ -11,117 +12,121 @@ use std::fmt;
 
 pub(crate) use self::qcow2::Qcow2;
 pub(super) use self::vhdx::check as check_vhdx;
-use super::refusal::Refusal;
+use super::refusal::InvalidImage;
 
-/// So much of a file's beginning is looked at. ISO 9660 has its name behind 32 KiB.
+/// How much of the start of a file is inspected. ISO 9660 has its signature after 32 KiB.
 pub(crate) const HEAD_BYTES: usize = 64 << 10;
-/// So much of its end: the footer of a VHD.
+/// How much of the end of a file is inspected: the size of a VHD footer.
 pub(super) const TAIL_BYTES: usize = 512;
-/// As large as volumes may be.
+/// The maximum size of a volume.
 const DISK_BYTES_MAX: u64 = 64 << 40;
-/// Types of disks that have only what differs from another one.
+/// The type codes of differencing disks, which depend on a parent.
 const VHD_DIFFERENCING: u32 = 4;
 const VDI_DIFFERENCING: u32 = 4;
 
-/// The archive that is unpacked here. An OVA is one.
+/// The only archive format that is unpacked. OVA files use it.
 pub(super) const TAR: &str = "tar";
 
-/// What an image is.
+/// An image's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// A disk as it is, whatever is on it.
+    /// A raw disk with arbitrary contents.
     Raw,
     Qcow2,
     Vmdk,
     Vhd,
     Vhdx,
     Vdi,
-    /// ISO 9660, as CDs have it.
+    /// An ISO 9660 CD image.
     Iso,
-    /// Linux.
+    /// A Linux kernel.
     Kernel,
 }
 
-/// What a file is.
+/// The detected type of an uploaded file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Detected {
     Image(Kind),
-    /// Something compressed, and the program that unpacks it.
-    Packed(&'static str),
+    /// A compressed file, with the program that decompresses it.
+    Compressed(&'static str),
     Archive(&'static str),
 }
 
-/// Where each of them has which bytes. Some images begin as a disk does, too: those come first.
-const MARKS: [(usize, &[u8], Found); 17] = [
-    (0, b"QFI\xfb", Found::Image(Kind::Qcow2)),
-    (0, b"KDMV", Found::Image(Kind::Vmdk)),
-    (0, b"COWD", Found::Image(Kind::Vmdk)),
-    (0, b"# Disk DescriptorFile", Found::Image(Kind::Vmdk)),
-    (0, b"conectix", Found::Image(Kind::Vhd)),
-    (0, b"vhdxfile", Found::Image(Kind::Vhdx)),
-    (64, b"\x7f\x10\xda\xbe", Found::Image(Kind::Vdi)),
-    (0, b"\x1f\x8b\x08", Found::Packed("gzip")),
-    (0, b"\xfd7zXZ\0", Found::Packed("xz")),
-    (0, b"\x28\xb5\x2f\xfd", Found::Packed("zstd")),
-    (0, b"PK\x03\x04", Found::Archive("zip")),
-    (0, b"7z\xbc\xaf\x27\x1c", Found::Archive("7z")),
-    (4, b"1AY&SY", Found::Packed("bzip2")),
-    (257, b"ustar", Found::Archive(TAR)),
-    (32_769, b"CD001", Found::Image(Kind::Iso)),
-    (0x202, b"HdrS", Found::Image(Kind::Kernel)),
-    (0, b"\x7fELF", Found::Image(Kind::Kernel)),
+/// The offset and magic bytes of each type. Container formats come first, because their contents can also
+/// match the later signatures.
+const SIGNATURES: [(usize, &[u8], Detected); 17] = [
+    (0, b"QFI\xfb", Detected::Image(Kind::Qcow2)),
+    (0, b"KDMV", Detected::Image(Kind::Vmdk)),
+    (0, b"COWD", Detected::Image(Kind::Vmdk)),
+    (0, b"# Disk DescriptorFile", Detected::Image(Kind::Vmdk)),
+    (0, b"conectix", Detected::Image(Kind::Vhd)),
+    (0, b"vhdxfile", Detected::Image(Kind::Vhdx)),
+    (64, b"\x7f\x10\xda\xbe", Detected::Image(Kind::Vdi)),
+    (0, b"\x1f\x8b\x08", Detected::Compressed("gzip")),
+    (0, b"\xfd7zXZ\0", Detected::Compressed("xz")),
+    (0, b"\x28\xb5\x2f\xfd", Detected::Compressed("zstd")),
+    (0, b"PK\x03\x04", Detected::Archive("zip")),
+    (0, b"7z\xbc\xaf\x27\x1c", Detected::Archive("7z")),
+    (4, b"1AY&SY", Detected::Compressed("bzip2")),
+    (257, b"ustar", Detected::Archive(TAR)),
+    (32_769, b"CD001", Detected::Image(Kind::Iso)),
+    (0x202, b"HdrS", Detected::Image(Kind::Kernel)),
+    (0, b"\x7fELF", Detected::Image(Kind::Kernel)),
 ];
 
-/// What a file is, by its beginning and its end.
-pub(super) fn find(head: &[u8], tail: &[u8]) -> Found {
-    let has =
-        |(at, mark, _): &&(usize, &[u8], Found)| head.get(*at..).is_some_and(|rest| rest.starts_with(mark));
-    match MARKS.iter().find(has) {
-        Some((_, _, found)) => *found,
-        // One of fixed size has nothing but its footer.
-        None if tail.starts_with(b"conectix") => Found::Image(Kind::Vhd),
-        None => Found::Image(Kind::Raw),
+/// Detects a file's type from its first and last bytes.
+pub(super) fn detect(head: &[u8], tail: &[u8]) -> Detected {
+    let is_match = |(offset, magic, _): &&(usize, &[u8], Detected)| {
+        head.get(*offset..).is_some_and(|rest| rest.starts_with(magic))
+    };
+    match SIGNATURES.iter().find(is_match) {
+        Some((_, _, detected)) => *detected,
+        // A fixed-size VHD has only a footer.
+        None if tail.starts_with(b"conectix") => Detected::Image(Kind::Vhd),
+        None => Detected::Image(Kind::Raw),
     }
 }
 
-/// Looks at the beginning of what is still being sent, so that nobody sends gigabytes for nothing.
-pub(super) fn look_early(head: &[u8], named: Option<Kind>) -> Result<(), Refusal> {
-    match find(head, &[]) {
-        Found::Packed(_) | Found::Archive(TAR) => Ok(()),
-        // What it is may stand at its end.
-        Found::Image(Kind::Raw) if matches!(named, None | Some(Kind::Raw | Kind::Vhd)) => Ok(()),
-        found => check(settle(found, named)?, head, &[], u64::MAX),
+/// Checks the start of an upload in progress, so that an invalid image is rejected before gigabytes are sent.
+pub(super) fn check_upload_start(head: &[u8], declared: Option<Kind>) -> Result<(), InvalidImage> {
+    match detect(head, &[]) {
+        Detected::Compressed(_) | Detected::Archive(TAR) => Ok(()),
+        // The format may only be recognizable from a footer.
+        Detected::Image(Kind::Raw) if matches!(declared, None | Some(Kind::Raw | Kind::Vhd)) => Ok(()),
+        detected => check(resolve_kind(detected, declared)?, head, &[], u64::MAX),
     }
 }
 
-/// What an image is taken for.
-pub(super) fn settle(found: Found, named: Option<Kind>) -> Result<Kind, Refusal> {
-    match (found, named) {
-        // A disk may have anything on it, but none begins as the file of another format does.
-        (Found::Archive(_) | Found::Image(Kind::Raw | Kind::Iso | Kind::Kernel), Some(Kind::Raw)) => {
+/// Reconciles the detected type with the format that the client declared.
+pub(super) fn resolve_kind(detected: Detected, declared: Option<Kind>) -> Result<Kind, InvalidImage> {
+    match (detected, declared) {
+        // A raw disk can contain anything, except the header of another disk format.
+        (Detected::Archive(_) | Detected::Image(Kind::Raw | Kind::Iso | Kind::Kernel), Some(Kind::Raw)) => {
             Ok(Kind::Raw)
         }
-        (Found::Archive(name) | Found::Packed(name), _) => Err(Refusal::Archive(name)),
-        (Found::Image(found), Some(named)) if found != named => Err(Refusal::Other { found, named }),
-        (Found::Image(found), _) => Ok(found),
+        (Detected::Archive(name) | Detected::Compressed(name), _) => Err(InvalidImage::Archive(name)),
+        (Detected::Image(detected), Some(declared)) if detected != declared => {
+            Err(InvalidImage::FormatMismatch { found: detected, named: declared })
+        }
+        (Detected::Image(detected), _) => Ok(detected),
     }
 }
 
-/// Makes sure that a file may be opened as what it is, by its beginning, its end and its length.
-pub(super) fn check(kind: Kind, head: &[u8], tail: &[u8], bytes: u64) -> Result<(), Refusal> {
+/// Checks from its head, tail and length that a file is safe to open as `kind`.
+pub(super) fn check(kind: Kind, head: &[u8], tail: &[u8], bytes: u64) -> Result<(), InvalidImage> {
     let footer = if head.starts_with(b"conectix") { head } else { tail };
-    let is_difference = match kind {
-        Kind::Qcow2 => return Qcow2::read(head, bytes)?.ensure_is_whole(),
+    let is_differencing = match kind {
+        Kind::Qcow2 => return Qcow2::read(head, bytes)?.ensure_no_backing_file(),
         Kind::Vmdk => return vmdk::check(head),
-        Kind::Vhd => big(footer, 60) == VHD_DIFFERENCING,
-        Kind::Vdi => little(head, 76) == VDI_DIFFERENCING,
+        Kind::Vhd => read_u32_be(footer, 60) == VHD_DIFFERENCING,
+        Kind::Vdi => read_u32_le(head, 76) == VDI_DIFFERENCING,
         Kind::Raw | Kind::Vhdx | Kind::Iso | Kind::Kernel => false,
     };
-    if is_difference { Err(Refusal::Backed(String::new())) } else { Ok(()) }
+    if is_differencing { Err(InvalidImage::BackingFile(String::new())) } else { Ok(()) }
 }
 
 impl Kind {
-    /// What QEMU calls the format.
+    /// Returns QEMU's block driver for the format.
     pub(super) fn driver(self) -> &'static str {
         match self {
             Self::Raw | Self::Iso | Self::Kernel => "raw",
@@ -149,17 +154,17 @@ impl fmt::Display for Kind {
     }
 }
 
-/// The bytes at a place; behind the end, there are zeros.
-fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    bytes.get(at..).and_then(|rest| rest.first_chunk::<N>()).copied().unwrap_or([0; N])
+/// Reads `N` bytes at `offset`, or returns zeros if they are out of bounds.
+fn read_array<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
+    bytes.get(offset..).and_then(|rest| rest.first_chunk::<N>()).copied().unwrap_or([0; N])
 }
 
-fn big(bytes: &[u8], at: usize) -> u32 {
-    u32::from_be_bytes(array(bytes, at))
+fn read_u32_be(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_be_bytes(read_array(bytes, offset))
 }
 
-pub(super) fn little(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(array(bytes, at))
+pub(super) fn read_u32_le(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_le_bytes(read_array(bytes, offset))
 }
 
 #[cfg(test)]

@@ -10,34 +10,36 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use lightningstor_client::{Account, At, Data, OpenError, Part, S3, S3Error, Trusted, Upload, patiently};
+use lightningstor_client::{
+    Account, Data, ObjectRef, OpenError, Part, S3, S3Error, Trusted, Upload, with_retries,
+};
 use photon_runtime::ConfigError;
 use uuid::Uuid;
 
 use super::{
-    files::{apart, part},
-    writer::Written,
+    files::{read_range, run_blocking},
+    writer::WrittenFile,
 };
 use crate::ImagesConfig;
 
-/// All that an image may have.
-const NAMES: [&str; 3] = ["disk", "kernel", "initrd"];
-/// Bytes of a part, unless there would be too many.
+/// The objects that an image can consist of.
+const OBJECT_NAMES: [&str; 3] = ["disk", "kernel", "initrd"];
+/// The multipart part size, increased if needed to stay within `PARTS_MAX`.
 const PART_BYTES: u64 = 16 << 20;
 const PARTS_MAX: u64 = 10_000;
-const PARTS_AT_ONCE: usize = 4;
+const UPLOAD_CONCURRENCY: usize = 4;
 const READ_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct Storage {
     s3: S3,
     bucket: String,
-    /// What was begun and has not ended, of each image.
-    begun: Mutex<HashMap<Uuid, Upload>>,
+    /// The unfinished multipart upload of each image.
+    pending_uploads: Mutex<HashMap<Uuid, Upload>>,
 }
 
 impl Storage {
-    /// Gets ready; nothing is asked yet.
+    /// Creates the client without contacting the server.
     pub(super) fn new(config: &ImagesConfig) -> Result<Self, ConfigError> {
         let account = Account {
             endpoint: config.endpoint.clone(),
@@ -47,36 +49,36 @@ impl Storage {
             session_token: None,
         };
         let s3 = S3::new(account, &Trusted::System).map_err(|error| {
-            let found = match &error {
+            let object = match &error {
                 OpenError::Address(address) => format!("{address:?}"),
                 error => error.to_string(),
             };
-            ConfigError::invalid("images.endpoint", found, "an address of S3, such as http://127.0.0.1:9000")
+            ConfigError::invalid("images.endpoint", object, "an address of S3, such as http://127.0.0.1:9000")
         })?;
-        Ok(Self { s3, bucket: config.bucket.clone(), begun: Mutex::default() })
+        Ok(Self { s3, bucket: config.bucket.clone(), pending_uploads: Mutex::default() })
     }
 
-    /// Stores a file under an image's id. What was begun and fails, [`Self::delete`] takes away.
-    pub(super) async fn put(&self, id: Uuid, name: &str, written: &Written) -> Result<(), S3Error> {
-        let upload = self.begin(&key(id, name)).await?;
-        self.begun().insert(id, upload.clone());
-        let parts = self.send(&upload, written).await?;
+    /// Uploads one of an image's files. After a failure, [`Self::delete`] aborts the unfinished upload.
+    pub(super) async fn put(&self, id: Uuid, name: &str, source: &WrittenFile) -> Result<(), S3Error> {
+        let upload = self.start_upload(&key(id, name)).await?;
+        self.lock_pending_uploads().insert(id, upload.clone());
+        let parts = self.upload_parts(&upload, source).await?;
         self.s3.complete(&upload, &parts).await?;
-        self.begun().remove(&id);
+        self.lock_pending_uploads().remove(&id);
         Ok(())
     }
 
-    /// Deletes whatever there is of an image, also what was not stored to its end.
+    /// Deletes an image's objects and aborts any unfinished upload.
     pub(super) async fn delete(&self, id: Uuid) -> Result<(), S3Error> {
-        let begun = self.begun().get(&id).cloned();
-        if let Some(upload) = begun {
+        let pending = self.lock_pending_uploads().get(&id).cloned();
+        if let Some(upload) = pending {
             match self.s3.abandon(&upload).await {
                 Err(error) if !error.is_missing() => return Err(error),
-                _ => drop(self.begun().remove(&id)),
+                _ => drop(self.lock_pending_uploads().remove(&id)),
             }
         }
-        for name in NAMES {
-            match self.s3.delete(At::new(&self.bucket, &key(id, name))).await {
+        for name in OBJECT_NAMES {
+            match self.s3.delete(ObjectRef::new(&self.bucket, &key(id, name))).await {
                 Err(error) if !error.is_missing() => return Err(error),
                 _ => {}
             }
@@ -84,44 +86,45 @@ impl Storage {
         Ok(())
     }
 
-    /// Begins to read a part of an image.
+    /// Opens a byte range of one of an image's objects.
     pub(super) async fn open(&self, id: Uuid, name: &str, range: Range<u64>) -> Result<Data, S3Error> {
         let key = key(id, name);
-        let found =
-            patiently(|| self.s3.open(At::new(&self.bucket, &key), Some(range.clone()), None)).await?;
-        Ok(found.data)
+        let object =
+            with_retries(|| self.s3.open(ObjectRef::new(&self.bucket, &key), Some(range.clone()), None))
+                .await?;
+        Ok(object.data)
     }
 
-    /// Begins an upload. The bucket is made by whoever needs it first.
-    async fn begin(&self, key: &str) -> Result<Upload, S3Error> {
-        let at = At::new(&self.bucket, key);
-        match self.s3.begin(at, Default::default()).await {
+    /// Starts a multipart upload, creating the bucket if it is missing.
+    async fn start_upload(&self, key: &str) -> Result<Upload, S3Error> {
+        let location = ObjectRef::new(&self.bucket, key);
+        match self.s3.begin(location, Default::default()).await {
             Err(error) if error.code() == "NoSuchBucket" => {
                 self.s3.create_bucket(&self.bucket).await?;
-                self.s3.begin(at, Default::default()).await
+                self.s3.begin(location, Default::default()).await
             }
-            begun => begun,
+            result => result,
         }
     }
 
-    async fn send(&self, upload: &Upload, written: &Written) -> Result<Vec<Part>, S3Error> {
-        let file = Arc::new(written.file.try_clone().map_err(S3Error::Unread)?);
-        let parts = ranges(written.bytes).enumerate().map(|(before, range)| {
+    async fn upload_parts(&self, upload: &Upload, source: &WrittenFile) -> Result<Vec<Part>, S3Error> {
+        let file = Arc::new(source.file.try_clone().map_err(S3Error::Unread)?);
+        let parts = ranges(source.bytes).enumerate().map(|(index, range)| {
             let file = Arc::clone(&file);
             async move {
                 let bytes = range.end - range.start;
-                patiently(|| {
-                    let data = read(Arc::clone(&file), range.clone());
-                    self.s3.put_part(upload, before + 1, bytes, data)
+                with_retries(|| {
+                    let data = stream_range(Arc::clone(&file), range.clone());
+                    self.s3.put_part(upload, index + 1, bytes, data)
                 })
                 .await
             }
         });
-        stream::iter(parts).buffered(PARTS_AT_ONCE).try_collect().await
+        stream::iter(parts).buffered(UPLOAD_CONCURRENCY).try_collect().await
     }
 
-    fn begun(&self) -> MutexGuard<'_, HashMap<Uuid, Upload>> {
-        self.begun.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_pending_uploads(&self) -> MutexGuard<'_, HashMap<Uuid, Upload>> {
+        self.pending_uploads.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,28 +132,28 @@ fn key(id: Uuid, name: &str) -> String {
     format!("{id}/{name}")
 }
 
-/// The parts in which something is sent.
+/// Splits a file into multipart byte ranges.
 fn ranges(bytes: u64) -> impl Iterator<Item = Range<u64>> {
     let part_bytes = bytes.div_ceil(PARTS_MAX).max(PART_BYTES);
     (0..bytes.div_ceil(part_bytes)).map(move |part| part * part_bytes..bytes.min((part + 1) * part_bytes))
 }
 
-/// The data of a part, in pieces. Others may read the same file meanwhile.
-fn read(file: Arc<File>, range: Range<u64>) -> Data {
-    stream::try_unfold((file, range), next).boxed()
+/// Streams a byte range with positioned reads, so that parts can be read concurrently.
+fn stream_range(file: Arc<File>, range: Range<u64>) -> Data {
+    stream::try_unfold((file, range), next_chunk).boxed()
 }
 
-async fn next(
+async fn next_chunk(
     (file, range): (Arc<File>, Range<u64>),
 ) -> io::Result<Option<(Bytes, (Arc<File>, Range<u64>))>> {
-    let rest = usize::try_from(range.end - range.start).unwrap_or(READ_BYTES).min(READ_BYTES);
-    if rest == 0 {
+    let chunk_bytes = usize::try_from(range.end - range.start).unwrap_or(READ_BYTES).min(READ_BYTES);
+    if chunk_bytes == 0 {
         return Ok(None);
     }
-    apart(move || {
-        let data = part(&file, range.start, rest)?;
-        let begin = range.start + data.len() as u64;
-        Ok(Some((Bytes::from(data), (file, begin..range.end))))
+    run_blocking(move || {
+        let data = read_range(&file, range.start, chunk_bytes)?;
+        let next_offset = range.start + data.len() as u64;
+        Ok(Some((Bytes::from(data), (file, next_offset..range.end))))
     })
     .await
 }
@@ -162,17 +165,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_cover_everything_and_are_never_too_many() {
+    fn parts_cover_file_within_part_limit() {
         let parts: Vec<_> = ranges(PART_BYTES * 2 + 5).collect();
         assert_eq!(parts, [0..PART_BYTES, PART_BYTES..PART_BYTES * 2, PART_BYTES * 2..PART_BYTES * 2 + 5]);
         assert!(ranges(5 << 40).count() as u64 <= PARTS_MAX);
     }
 
     #[tokio::test]
-    async fn part_of_a_file_is_read_as_it_is() {
+    async fn streams_requested_range() {
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(b"0123456789", 0).unwrap();
-        let read: Vec<Bytes> = read(Arc::new(file), 3..7).try_collect().await.unwrap();
-        assert_eq!(read.concat(), b"3456");
+        let chunks: Vec<Bytes> = stream_range(Arc::new(file), 3..7).try_collect().await.unwrap();
+        assert_eq!(chunks.concat(), b"3456");
     }
 }

@@ -1,8 +1,8 @@
-//! Runs programs on files that nobody trusts.
+//! Runs external programs on untrusted files in a sandbox.
 //!
-//! A program gets a file as its stdin and another one as its stdout, and opens no others: it runs as a user that owns nothing, without the
-//! process's environment, and within limits of memory, of time, and of what it writes. QEMU's tools, which want names, get those that Linux
-//! has for open files.
+//! A program receives one file as stdin and another as stdout, and needs no others. It runs as a user that
+//! owns nothing, with a cleared environment and limits on memory, time and output size. QEMU's tools require
+//! paths, so they are given `/proc/self/fd` links.
 
 use std::{
     env,
@@ -24,59 +24,58 @@ use nix::{
 };
 use tokio::{io::AsyncReadExt as _, process::Command, time::timeout};
 
-/// What QEMU's tools call their stdin and stdout.
+/// The paths by which QEMU's tools open their stdin and stdout.
 pub(crate) const STDIN: &str = "/proc/self/fd/0";
 pub(crate) const STDOUT: &str = "/proc/self/fd/1";
 pub(crate) const QEMU_IMG: &str = "qemu-img";
-/// Users below those of guests that nobody has: each run is one of them, so that none can look into another. All of them are in one group.
+/// An unused UID range below the guests'. Runs rotate through it, so that they cannot inspect each other. All
+/// share one group.
 const USERS: std::ops::Range<u32> = 1_899_000_000..1_899_001_000;
 pub(crate) const GROUP: u32 = USERS.start;
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 /// Stack of each thread. `qemu-img` starts up to 64 on a slow disk, and their stacks count as memory.
 const STACK_BYTES: u64 = 2 << 20;
-/// Whoever complains more than that is ended.
-const WORDS_BYTES_MAX: u64 = 16 << 10;
+/// The limit on captured stderr. The pipe is then closed, which normally kills a program that writes more.
+const STDERR_BYTES_MAX: u64 = 16 << 10;
 
-/// A run of a program.
+/// One sandboxed invocation of a program.
 #[derive(Debug)]
 pub(crate) struct Tool<'a> {
     pub(crate) program: &'static str,
     pub(crate) arguments: &'a [&'a str],
     pub(crate) input: Option<&'a File>,
     pub(crate) output: Option<&'a File>,
-    /// How long a file it may write.
+    /// The maximum size of a file that the program may write.
     pub(crate) output_bytes_max: u64,
-    /// How long it may take.
-    pub(crate) patience: Duration,
+    pub(crate) time_limit: Duration,
 }
 
-/// Why a program did not do what it should.
+/// An error from running a sandboxed program.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ToolError {
-    /// Somebody has to install it.
     #[error("{0} is not installed where this was tried")]
     Missing(&'static str),
-    /// The machine does not let it run.
+    /// Spawning or waiting for the process failed.
     #[error("{program} cannot be run")]
-    Unable { program: &'static str, source: io::Error },
-    /// It has ended with a code that means a failure, or by a signal.
-    #[error("{program} says: {words}")]
-    Failed { program: &'static str, code: Option<i32>, words: String },
-    /// There is no room for what it writes.
+    Io { program: &'static str, source: io::Error },
+    /// The program exited with a non-zero code or was killed by a signal.
+    #[error("{program} says: {message}")]
+    Failed { program: &'static str, code: Option<i32>, message: String },
+    /// The disk is full, or the output limit was reached.
     #[error("{0} ran out of disk space")]
-    NoRoom(&'static str),
-    /// It was ended.
-    #[error("{program} did not finish within {} s", patience.as_secs())]
-    Slow { program: &'static str, patience: Duration },
+    NoSpace(&'static str),
+    /// The program was killed at its time limit.
+    #[error("{program} did not finish within {} s", time_limit.as_secs())]
+    Timeout { program: &'static str, time_limit: Duration },
 }
 
-/// What QEMU's tools call an image that is their stdin: one of this format, which goes on from no other file whatever it says.
+/// Returns a QEMU `json:` file name that opens stdin with the given driver and ignores any backing file.
 pub(crate) fn stdin_as(driver: &str) -> String {
     format!(r#"json:{{"driver":"{driver}","file":{{"driver":"file","filename":"{STDIN}"}},"backing":null}}"#)
 }
 
-/// Lets tools open a file that they get. Nobody else may, but for its owner.
-pub(crate) fn lend(file: &File) -> io::Result<()> {
+/// Makes a file accessible only to its owner and the tools' group.
+pub(crate) fn grant_tool_access(file: &File) -> io::Result<()> {
     if geteuid().is_root() {
         fchown(file, None, Some(GROUP))?;
     }
@@ -84,28 +83,27 @@ pub(crate) fn lend(file: &File) -> io::Result<()> {
 }
 
 impl Tool<'_> {
-    /// Runs it to its end.
-    ///
-    /// # Errors
-    /// It has not done what it should. What it was writing is of no use then.
+    /// Runs the program to completion. After an error, its output must be discarded.
     pub(crate) async fn run(&self) -> Result<(), ToolError> {
         let program = self.program;
-        let unable = |source: io::Error| match source.kind() {
-            // The user of tools may not look into each folder of PATH.
+        let io_error = |source: io::Error| match source.kind() {
+            // The sandbox user may be denied access to some `PATH` directories.
             ErrorKind::NotFound | ErrorKind::PermissionDenied => ToolError::Missing(program),
-            _ => ToolError::Unable { program, source },
+            _ => ToolError::Io { program, source },
         };
-        let mut child = self.command().and_then(|mut command| command.spawn()).map_err(unable)?;
-        let mut words = Vec::new();
-        let end = async {
+        let mut child = self.command().and_then(|mut command| command.spawn()).map_err(io_error)?;
+        let mut stderr_text = Vec::new();
+        let completion = async {
             if let Some(stderr) = child.stderr.take() {
-                stderr.take(WORDS_BYTES_MAX).read_to_end(&mut words).await?;
+                stderr.take(STDERR_BYTES_MAX).read_to_end(&mut stderr_text).await?;
             }
             child.wait().await
         };
-        let patience = self.patience;
-        let ended = timeout(patience, end).await.map_err(|_elapsed| ToolError::Slow { program, patience })?;
-        self.judge(ended.map_err(unable)?, &String::from_utf8_lossy(&words))
+        let time_limit = self.time_limit;
+        let status = timeout(time_limit, completion)
+            .await
+            .map_err(|_elapsed| ToolError::Timeout { program, time_limit })?;
+        self.check_exit(status.map_err(io_error)?, &String::from_utf8_lossy(&stderr_text))
     }
 
     /// The command, for a caller that talks to the program while it runs.
@@ -129,49 +127,49 @@ impl Tool<'_> {
             command.uid(next_user()).gid(GROUP);
         }
         let limits = [
-            lowered(Resource::RLIMIT_AS, MEMORY_BYTES_MAX)?,
-            lowered(Resource::RLIMIT_STACK, STACK_BYTES)?,
-            lowered(Resource::RLIMIT_FSIZE, self.output_bytes_max)?,
-            lowered(Resource::RLIMIT_CORE, 0)?,
+            capped_limit(Resource::RLIMIT_AS, MEMORY_BYTES_MAX)?,
+            capped_limit(Resource::RLIMIT_STACK, STACK_BYTES)?,
+            capped_limit(Resource::RLIMIT_FSIZE, self.output_bytes_max)?,
+            capped_limit(Resource::RLIMIT_CORE, 0)?,
         ];
-        let limit = move || {
+        let apply_limits = move || {
             limits
                 .iter()
-                .try_for_each(|(resource, most)| setrlimit(*resource, *most, *most))
+                .try_for_each(|(resource, max)| setrlimit(*resource, *max, *max))
                 .map_err(io::Error::from)
         };
         // SAFETY: between fork and exec only system calls are made, which neither allocate nor take a lock.
-        unsafe { command.pre_exec(limit) };
+        unsafe { command.pre_exec(apply_limits) };
         Ok(command)
     }
 
-    fn judge(&self, ended: ExitStatus, words: &str) -> Result<(), ToolError> {
+    fn check_exit(&self, status: ExitStatus, stderr_text: &str) -> Result<(), ToolError> {
         let program = self.program;
-        if ended.success() {
+        if status.success() {
             return Ok(());
         }
-        // Who does not look is ended by the signal.
-        if ended.signal() == Some(SIGXFSZ)
-            || words.contains("File too large")
-            || words.contains("No space left")
+        // A program that does not handle `SIGXFSZ` is killed by it.
+        if status.signal() == Some(SIGXFSZ)
+            || stderr_text.contains("File too large")
+            || stderr_text.contains("No space left")
         {
-            return Err(ToolError::NoRoom(program));
+            return Err(ToolError::NoSpace(program));
         }
-        let words = told(words).map_or_else(|| ended.to_string(), str::to_owned);
-        Err(ToolError::Failed { program, code: ended.code(), words })
+        let message = first_error_line(stderr_text).map_or_else(|| status.to_string(), str::to_owned);
+        Err(ToolError::Failed { program, code: status.code(), message })
     }
 }
 
-/// The first thing that a program complains about, without the long name that it has for its stdin.
-pub(crate) fn told(words: &str) -> Option<&str> {
-    let line = words.lines().map(str::trim).find(|line| !line.is_empty())?;
-    Some(line.rsplit_once("}': ").map_or(line, |(_, why)| why))
+/// Returns the first line of stderr, without the long `json:` file name.
+pub(crate) fn first_error_line(stderr_text: &str) -> Option<&str> {
+    let line = stderr_text.lines().map(str::trim).find(|line| !line.is_empty())?;
+    Some(line.rsplit_once("}': ").map_or(line, |(_, reason)| reason))
 }
 
-/// A limit, or the lower one that there is already.
-fn lowered(resource: Resource, most: u64) -> io::Result<(Resource, rlim_t)> {
+/// Returns the given limit, capped at the current hard limit.
+fn capped_limit(resource: Resource, max: u64) -> io::Result<(Resource, rlim_t)> {
     let (_, hard) = getrlimit(resource)?;
-    Ok((resource, hard.min(most)))
+    Ok((resource, hard.min(max)))
 }
 
 fn next_user() -> u32 {
@@ -190,12 +188,14 @@ mod tests {
         arguments: &[&str],
         output_bytes_max: u64,
     ) -> Result<String, ToolError> {
-        let (mut input, mut output) = (tempfile::tempfile().unwrap(), tempfile::tempfile().unwrap());
+        let mut input = tempfile::tempfile().unwrap();
+        let mut output = tempfile::tempfile().unwrap();
         input.write_all(b"0123456789").unwrap();
         input.rewind().unwrap();
-        let patience = Duration::from_secs(20);
-        let (input, written) = (Some(&input), Some(&output));
-        Tool { program, arguments, input, output: written, output_bytes_max, patience }.run().await?;
+        let time_limit = Duration::from_secs(20);
+        let input = Some(&input);
+        let output_file = Some(&output);
+        Tool { program, arguments, input, output: output_file, output_bytes_max, time_limit }.run().await?;
         let mut text = String::new();
         output.rewind().unwrap();
         output.read_to_string(&mut text).unwrap();
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn program_has_two_files_and_no_secrets() {
+    async fn program_gets_files_and_clean_environment() {
         assert_eq!(run("cat", &[], 1 << 20).await.unwrap(), "0123456789");
         let environment = run("env", &[], 1 << 20).await.unwrap();
         assert!(
@@ -215,21 +215,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn program_that_fails_is_quoted() {
+    async fn failures_are_classified() {
         let failed = run("cat", &["/no/such/file"], 1 << 20).await.unwrap_err().to_string();
         assert_eq!(failed, "cat says: cat: /no/such/file: No such file or directory");
         let missing = run("no-such-program", &[], 1 << 20).await.unwrap_err();
         assert!(matches!(missing, ToolError::Missing("no-such-program")), "{missing:?}");
         let large = run("cat", &[], 5).await.unwrap_err();
-        assert!(matches!(large, ToolError::NoRoom("cat")), "{large:?}");
+        assert!(matches!(large, ToolError::NoSpace("cat")), "{large:?}");
     }
 
     #[test]
-    fn long_names_are_left_out() {
-        let words =
+    fn error_line_omits_json_file_name() {
+        let stderr_text =
             format!("\nqemu-img: Could not open '{}': Unsupported qcow2 version 0\n", stdin_as("qcow2"));
-        assert_eq!(told(&words), Some("Unsupported qcow2 version 0"));
-        assert_eq!(told(" \n"), None);
+        assert_eq!(first_error_line(&stderr_text), Some("Unsupported qcow2 version 0"));
+        assert_eq!(first_error_line(" \n"), None);
     }
 
     #[tokio::test]

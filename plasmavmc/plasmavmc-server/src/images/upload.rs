@@ -12,103 +12,102 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::{
-    ImageError, Piece,
-    files::nameless,
-    headers::{HEAD_BYTES, Kind, look_early},
-    refusal::Refusal,
-    writer::{Writer, Written},
+    ImageError, UploadChunk,
+    files::temp_file,
+    headers::{HEAD_BYTES, Kind, check_upload_start},
+    refusal::InvalidImage,
+    writer::{Writer, WrittenFile},
 };
 
-/// Who sends nothing for so long is gone.
-const SILENCE: Duration = Duration::from_secs(60);
+/// An upload is aborted if the client sends nothing for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What was sent.
+/// The files of a completed upload.
 #[derive(Debug)]
 pub(super) struct Uploaded {
-    /// A disk, or a kernel.
-    pub(super) image: Written,
-    pub(super) initrd: Option<Written>,
+    /// The disk image or kernel.
+    pub(super) image: WrittenFile,
+    pub(super) initrd: Option<WrittenFile>,
 }
 
-/// What its sender says of an image.
+/// The image kind and digest that the client declared.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Named {
+pub(super) struct DeclaredImage {
     pub(super) kind: Option<Kind>,
-    /// In lower case.
+    /// Lowercase hex.
     sha256: Option<String>,
 }
 
-impl Named {
-    pub(super) fn new(kind: Option<Kind>, sha256: &str) -> Result<Self, Refusal> {
+impl DeclaredImage {
+    pub(super) fn new(kind: Option<Kind>, sha256: &str) -> Result<Self, InvalidImage> {
         let is_digest = sha256.len() == 64 && sha256.bytes().all(|byte| byte.is_ascii_hexdigit());
         match is_digest || sha256.is_empty() {
             true => Ok(Self { kind, sha256: is_digest.then(|| sha256.to_ascii_lowercase()) }),
-            false => Err(Refusal::NoDigest(sha256.to_owned())),
+            false => Err(InvalidImage::InvalidDigest(sha256.to_owned())),
         }
     }
 }
 
-/// Takes an image, until its sender has no more.
-///
-/// # Errors
-/// When it is refused, when it breaks off, and when there is no room for it.
+/// Writes the uploaded stream to unnamed files. Fails if the image is invalid, the stream is interrupted or
+/// the disk is full.
 pub(super) async fn receive(
-    folder: &Path,
-    named: &Named,
-    pieces: impl Stream<Item = Result<Piece, Status>> + Send,
+    dir: &Path,
+    declared: &DeclaredImage,
+    pieces: impl Stream<Item = Result<UploadChunk, Status>> + Send,
 ) -> Result<Uploaded, ImageError> {
     let mut pieces = pin!(pieces);
-    let (mut head, mut image) = (Vec::<u8>::new(), None);
-    let mut writer = Writer::begin(nameless(folder)?)?;
-    while let Some(piece) = next(pieces.as_mut()).await? {
+    let mut head = Vec::<u8>::new();
+    let mut image = None;
+    let mut writer = Writer::start(temp_file(dir)?)?;
+    while let Some(piece) = next_piece(pieces.as_mut()).await? {
         match piece {
-            Piece::Data(data) => {
+            UploadChunk::Data(data) => {
                 if image.is_none() && head.len() < HEAD_BYTES {
                     head.extend_from_slice(&data);
                     if head.len() >= HEAD_BYTES {
-                        look_early(&head, named.kind)?;
+                        check_upload_start(&head, declared.kind)?;
                     }
                 }
                 writer.write(data).await?;
             }
-            Piece::Initrd if image.is_some() => return Err(Refusal::Initrds.into()),
-            Piece::Initrd => {
-                let initrd = Writer::begin(nameless(folder)?)?;
-                image = Some(mem::replace(&mut writer, initrd).end().await?);
+            UploadChunk::Initrd if image.is_some() => return Err(InvalidImage::MultipleInitrds.into()),
+            UploadChunk::Initrd => {
+                let initrd = Writer::start(temp_file(dir)?)?;
+                image = Some(mem::replace(&mut writer, initrd).finish().await?);
             }
         }
     }
-    let last = writer.end().await?;
-    let sent = match image {
+    let last = writer.finish().await?;
+    let uploaded = match image {
         Some(image) => Uploaded { image, initrd: Some(last) },
         None => Uploaded { image: last, initrd: None },
     };
-    sent.compare(named)?;
-    Ok(sent)
+    uploaded.verify(declared)?;
+    Ok(uploaded)
 }
 
-async fn next(
-    mut pieces: Pin<&mut (impl Stream<Item = Result<Piece, Status>> + Send)>,
-) -> Result<Option<Piece>, ImageError> {
-    match timeout(SILENCE, pieces.next()).await {
-        Ok(piece) => piece.transpose().map_err(ImageError::Ended),
+async fn next_piece(
+    mut pieces: Pin<&mut (impl Stream<Item = Result<UploadChunk, Status>> + Send)>,
+) -> Result<Option<UploadChunk>, ImageError> {
+    match timeout(IDLE_TIMEOUT, pieces.next()).await {
+        Ok(piece) => piece.transpose().map_err(ImageError::UploadInterrupted),
         Err(_elapsed) => {
-            let words = format!("nothing was sent for {} s", SILENCE.as_secs());
-            Err(ImageError::Ended(Status::deadline_exceeded(words)))
+            let message = format!("nothing was sent for {} s", IDLE_TIMEOUT.as_secs());
+            Err(ImageError::UploadInterrupted(Status::deadline_exceeded(message)))
         }
     }
 }
 
 impl Uploaded {
-    /// Makes sure that it is what its sender says.
-    fn compare(&self, named: &Named) -> Result<(), Refusal> {
+    /// Checks that no file is empty and that the image matches the declared digest.
+    fn verify(&self, declared: &DeclaredImage) -> Result<(), InvalidImage> {
         if self.image.bytes == 0 || self.initrd.as_ref().is_some_and(|initrd| initrd.bytes == 0) {
-            return Err(Refusal::Empty);
+            return Err(InvalidImage::Empty);
         }
         let found = &self.image.sha256;
-        match &named.sha256 {
-            Some(named) if named != found => {
-                Err(Refusal::Digest { found: found.clone(), named: named.clone() })
+        match &declared.sha256 {
+            Some(declared) if declared != found => {
+                Err(InvalidImage::DigestMismatch { found: found.clone(), named: declared.clone() })
             }
             _ => Ok(()),
         }

@@ -1,4 +1,4 @@
-//! Writes data into a file while more of it is on its way: on a thread of its own, with a digest of all of it. Zeros take no room.
+//! Streams data into a sparse file on a blocking thread and computes its digest.
 
 use std::{
     fs::File,
@@ -13,22 +13,22 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
 };
 
-use super::files::{apart, part, room};
+use super::files::{available_bytes, read_range, run_blocking};
 
-/// Pieces that came faster than the disk takes them.
-const WAITING_MAX: usize = 8;
-/// What has nothing but zeros is left out of the file, in pieces of this size.
+/// Maximum number of pieces queued for the writer thread.
+const QUEUE_CAPACITY: usize = 8;
+/// All-zero blocks of this size are left as holes.
 const BLOCK_BYTES: usize = 64 << 10;
-/// How often the room on the disk is looked at.
-const LOOK_EVERY_BYTES: u64 = 64 << 20;
+/// Bytes written between two checks of free disk space.
+const SPACE_CHECK_INTERVAL_BYTES: u64 = 64 << 20;
 const READ_BYTES: usize = 1 << 20;
 
-/// A file that is complete.
+/// A fully written file, with its size and digest.
 #[derive(Debug)]
-pub(super) struct Written {
+pub(super) struct WrittenFile {
     pub(super) file: File,
     pub(super) bytes: u64,
-    /// SHA-256 in hexadecimal digits.
+    /// Hex-encoded.
     pub(super) sha256: String,
 }
 
@@ -36,48 +36,39 @@ pub(super) struct Written {
 #[derive(Debug)]
 pub(super) struct Writer {
     pieces: mpsc::Sender<Bytes>,
-    end: JoinHandle<io::Result<Written>>,
+    task: JoinHandle<io::Result<WrittenFile>>,
 }
 
 impl Writer {
-    /// Begins to write a file, which is empty.
-    ///
-    /// # Errors
-    /// When its disk has no room.
-    pub(super) fn begin(file: File) -> io::Result<Self> {
-        room(&file)?;
-        let (pieces, waiting) = mpsc::channel(WAITING_MAX);
-        Ok(Self { pieces, end: spawn_blocking(move || write(file, waiting)) })
+    /// Starts writing to the empty `file`. Fails if the disk is low on space.
+    pub(super) fn start(file: File) -> io::Result<Self> {
+        available_bytes(&file)?;
+        let (pieces, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        Ok(Self { pieces, task: spawn_blocking(move || write_sparse(file, receiver)) })
     }
 
-    /// Appends a piece, soon.
-    ///
-    /// # Errors
-    /// What the disk has said of an earlier one.
+    /// Queues `piece` to be appended. Returns the I/O error of an earlier write, if one failed.
     pub(super) async fn write(&mut self, piece: Bytes) -> io::Result<()> {
         if self.pieces.send(piece).await.is_ok() {
             return Ok(());
         }
-        match (&mut self.end).await? {
+        match (&mut self.task).await? {
             Ok(_early) => Err(ErrorKind::BrokenPipe.into()),
             Err(error) => Err(error),
         }
     }
 
-    /// Waits until all of it is written.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(super) async fn end(self) -> io::Result<Written> {
+    /// Waits until all queued pieces are written.
+    pub(super) async fn finish(self) -> io::Result<WrittenFile> {
         drop(self.pieces);
-        self.end.await?
+        self.task.await?
     }
 }
 
-impl Written {
-    /// What a tool has written.
-    pub(super) async fn read(file: File) -> io::Result<Self> {
-        apart(move || {
+impl WrittenFile {
+    /// Computes the size and digest of a file that an external tool wrote.
+    pub(super) async fn from_file(file: File) -> io::Result<Self> {
+        run_blocking(move || {
             let (bytes, sha256) = digest(&file)?;
             Ok(Self { file, bytes, sha256 })
         })
@@ -85,25 +76,28 @@ impl Written {
     }
 }
 
-/// The length of a file, and its digest.
+/// Returns the file's length and its hex-encoded SHA-256 digest.
 pub(super) fn digest(file: &File) -> io::Result<(u64, String)> {
-    let (mut digest, mut at) = (Sha256::new(), 0);
+    let mut digest = Sha256::new();
+    let mut offset = 0;
     loop {
-        let data = part(file, at, READ_BYTES)?;
+        let data = read_range(file, offset, READ_BYTES)?;
         if data.is_empty() {
-            return Ok((at, hexadecimal(digest)));
+            return Ok((offset, finalize_hex(digest)));
         }
         digest.update(&data);
-        at += data.len() as u64;
+        offset += data.len() as u64;
     }
 }
 
-fn write(file: File, mut pieces: mpsc::Receiver<Bytes>) -> io::Result<Written> {
-    let (mut digest, mut bytes, mut looked_at) = (Sha256::new(), 0, 0);
+fn write_sparse(file: File, mut pieces: mpsc::Receiver<Bytes>) -> io::Result<WrittenFile> {
+    let mut digest = Sha256::new();
+    let mut bytes = 0;
+    let mut last_check_offset = 0;
     while let Some(piece) = pieces.blocking_recv() {
-        if bytes - looked_at >= LOOK_EVERY_BYTES {
-            room(&file)?;
-            looked_at = bytes;
+        if bytes - last_check_offset >= SPACE_CHECK_INTERVAL_BYTES {
+            available_bytes(&file)?;
+            last_check_offset = bytes;
         }
         digest.update(&piece);
         for block in piece.chunks(BLOCK_BYTES) {
@@ -114,10 +108,10 @@ fn write(file: File, mut pieces: mpsc::Receiver<Bytes>) -> io::Result<Written> {
         }
     }
     file.set_len(bytes)?;
-    Ok(Written { file, bytes, sha256: hexadecimal(digest) })
+    Ok(WrittenFile { file, bytes, sha256: finalize_hex(digest) })
 }
 
-fn hexadecimal(digest: Sha256) -> String {
+fn finalize_hex(digest: Sha256) -> String {
     format!("{:x}", digest.finalize())
 }
 
@@ -128,33 +122,33 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn all_is_written_and_zeros_take_no_room() {
-        let mut writer = Writer::begin(tempfile::tempfile().unwrap()).unwrap();
+    async fn writes_all_data_and_leaves_zeros_as_holes() {
+        let mut writer = Writer::start(tempfile::tempfile().unwrap()).unwrap();
         let zeros = Bytes::from(vec![0; 8 << 20]);
         for piece in [Bytes::from_static(b"begin"), zeros, Bytes::from_static(b"end")] {
             writer.write(piece).await.unwrap();
         }
-        let written = writer.end().await.unwrap();
+        let written = writer.finish().await.unwrap();
         assert_eq!(written.bytes, (8 << 20) + 8);
-        assert_eq!(part(&written.file, written.bytes - 4, 9).unwrap(), b"\0end");
+        assert_eq!(read_range(&written.file, written.bytes - 4, 9).unwrap(), b"\0end");
         assert!(written.file.metadata().unwrap().blocks() * 512 < 1 << 20);
         assert_eq!(digest(&written.file).unwrap(), (written.bytes, written.sha256));
     }
 
-    /// The example of FIPS 180-2.
+    /// The test vector is from FIPS 180-2.
     #[tokio::test]
-    async fn digest_is_that_of_everybody() {
-        let mut writer = Writer::begin(tempfile::tempfile().unwrap()).unwrap();
+    async fn digest_matches_sha256_test_vector() {
+        let mut writer = Writer::start(tempfile::tempfile().unwrap()).unwrap();
         writer.write(Bytes::from_static(b"abc")).await.unwrap();
-        let sha256 = writer.end().await.unwrap().sha256;
+        let sha256 = writer.finish().await.unwrap().sha256;
         assert_eq!(sha256, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
     }
 
     #[tokio::test]
-    async fn failure_of_the_disk_is_told() {
-        let named = tempfile::NamedTempFile::new().unwrap();
-        // Nobody writes to what was opened to be read.
-        let mut writer = Writer::begin(File::open(named.path()).unwrap()).unwrap();
+    async fn write_returns_the_underlying_io_error() {
+        let temp_file = tempfile::NamedTempFile::new().unwrap();
+        // Writes fail because the file is opened read-only.
+        let mut writer = Writer::start(File::open(temp_file.path()).unwrap()).unwrap();
         let error = loop {
             if let Err(error) = writer.write(Bytes::from_static(b"1")).await {
                 break error;

@@ -4,71 +4,73 @@ use std::time::Duration;
 
 use metadata_store::Version;
 
-use super::HOLDS;
+use super::LEASE_DURATION;
 
-/// What a machine knows of its own lease. Times count from the start of the machine, and go on while it sleeps.
+/// A node's view of its own lease. Times are measured from boot and include time spent suspended.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct LeaseHolder {
-    known: Known,
-    /// Its guests may run until then.
-    until: Duration,
+    state: LeaseState,
+    /// Leased guests may run until this time.
+    expires_at: Duration,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Known {
-    /// Somebody may have taken it.
+enum LeaseState {
+    /// Another node may have taken the lease.
     #[default]
-    Nothing,
-    /// Somebody has, or had. Its record is at this version.
+    Unknown,
+    /// Another node holds or has held the lease. The record is at this version.
     Lost(Version),
-    /// It is there to be written, if it is at this version still.
-    Own(Version),
+    /// This node may write the lease, provided that the record is still at this version.
+    Writable(Version),
 }
 
-/// What is to be done next.
+/// The next step in acquiring or renewing the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LeaseAction {
-    /// To read the record.
-    Look,
-    /// To end all guests that are leased: they may run elsewhere by now.
-    EndGuests,
-    /// To write the record, in place of the one of this version.
+    /// Read the lease record.
+    Read,
+    /// Kill all leased guests, because they may already run on another node.
+    KillGuests,
+    /// Write the lease record if it is still at this version.
     Write(Version),
 }
 
 impl LeaseHolder {
-    pub(crate) fn next(&self) -> LeaseAction {
-        match self.known {
-            Known::Nothing => LeaseAction::Look,
-            Known::Lost(_) => LeaseAction::EndGuests,
-            Known::Own(version) => LeaseAction::Write(version),
+    pub(crate) fn next_action(&self) -> LeaseAction {
+        match self.state {
+            LeaseState::Unknown => LeaseAction::Read,
+            LeaseState::Lost(_) => LeaseAction::KillGuests,
+            LeaseState::Writable(version) => LeaseAction::Write(version),
         }
     }
 
-    /// The record was read: its version, and whether this machine is named there. One that is not there may have been taken and given up.
-    pub(crate) fn found(&mut self, version: Version, is_own: bool) {
-        self.known = if is_own { Known::Own(version) } else { Known::Lost(version) };
+    /// Records the lease's version and whether it names this node as owner. A missing record counts as lost:
+    /// another node may have taken and released it.
+    pub(crate) fn on_read(&mut self, version: Version, is_owner: bool) {
+        self.state = if is_owner { LeaseState::Writable(version) } else { LeaseState::Lost(version) };
     }
 
-    /// No guest that is leased runs here any more.
-    pub(crate) fn ended_guests(&mut self) {
-        if let Known::Lost(version) = self.known {
-            self.known = Known::Own(version);
+    /// Records that no leased guest runs on this node any more.
+    pub(crate) fn on_guests_killed(&mut self) {
+        if let LeaseState::Lost(version) = self.state {
+            self.state = LeaseState::Writable(version);
         }
     }
 
-    /// The record was written, which began at this time.
-    pub(crate) fn wrote(&mut self, version: Version, began: Duration) {
-        (self.known, self.until) = (Known::Own(version), began + HOLDS);
+    /// Records a successful write. The lease duration counts from the start of the write.
+    pub(crate) fn on_write(&mut self, version: Version, started_at: Duration) {
+        self.state = LeaseState::Writable(version);
+        self.expires_at = started_at + LEASE_DURATION;
     }
 
-    /// The record was not written, or nobody knows.
-    pub(crate) fn failed(&mut self) {
-        self.known = Known::Nothing;
+    /// Records a write that failed or whose outcome is unknown.
+    pub(crate) fn on_write_failure(&mut self) {
+        self.state = LeaseState::Unknown;
     }
 
-    /// Until when guests may run.
-    pub(crate) fn until(&self) -> Duration {
-        self.until
+    /// Returns the time until which leased guests may run.
+    pub(crate) fn expires_at(&self) -> Duration {
+        self.expires_at
     }
 }

@@ -4,67 +4,73 @@ use std::{collections::BTreeMap, time::Duration};
 
 use metadata_store::Version;
 
-use super::SILENCE;
+use super::TAKEOVER_DELAY;
 
-/// So long before a lease may be taken, the store itself is asked for it, again and again. While that does not answer, its owner could not
-/// write it either, and gets its time again.
-const ASKED_BEFORE: Duration = Duration::from_secs(5);
-/// The answers have to be the same for so long.
-const SURE_AFTER: Duration = Duration::from_secs(4);
+/// How long before a possible takeover this node starts polling the store for the lease. If the store does
+/// not respond, the owner could not renew either, so the takeover timer restarts.
+const POLL_LEAD_TIME: Duration = Duration::from_secs(5);
+/// Polls must return the same version for this long before a takeover.
+const CONFIRMATION_PERIOD: Duration = Duration::from_secs(4);
 
-/// Leases by their machines. Times are those of one clock.
+/// Observed leases by node name. All times come from the same clock.
 #[derive(Debug, Default)]
-pub(crate) struct Observations(BTreeMap<String, Sighting>);
+pub(crate) struct Observations(BTreeMap<String, Observation>);
 
 #[derive(Debug)]
-struct Sighting {
+struct Observation {
     version: Version,
-    /// When it was seen first.
+    /// When this version was first observed.
     since: Duration,
-    /// Since when the store has said each time that it is so.
+    /// Start of the unbroken series of polls that returned this version.
     confirmed_since: Option<Duration>,
 }
 
-impl Sighting {
+impl Observation {
     fn new(version: Version, since: Duration) -> Self {
         Self { version, since, confirmed_since: None }
     }
 }
 
 impl Observations {
-    /// A lease was written.
-    pub(crate) fn see(&mut self, machine: &str, version: Version, now: Duration) {
-        if self.0.get(machine).is_none_or(|before| before.version < version) {
-            self.0.insert(machine.to_owned(), Sighting::new(version, now));
+    /// Records a lease write. A newer version restarts the takeover timer.
+    pub(crate) fn observe(&mut self, node: &str, version: Version, now: Duration) {
+        if self.0.get(node).is_none_or(|previous| previous.version < version) {
+            self.0.insert(node.to_owned(), Observation::new(version, now));
         }
     }
 
-    /// There is no such lease any more.
-    pub(crate) fn forget(&mut self, machine: &str) {
-        self.0.remove(machine);
+    /// Stops tracking a node's lease.
+    pub(crate) fn forget(&mut self, node: &str) {
+        self.0.remove(node);
     }
 
-    /// The store was away: what was written meanwhile, nobody here has seen.
-    pub(crate) fn begin_anew(&mut self, now: Duration) {
-        self.0.values_mut().for_each(|sighting| *sighting = Sighting::new(sighting.version, now));
+    /// Restarts all takeover timers after a store outage, during which this node may have missed renewals.
+    pub(crate) fn reset_timers(&mut self, now: Duration) {
+        self.0.values_mut().for_each(|observation| *observation = Observation::new(observation.version, now));
     }
 
-    /// The machines whose leases the store is to be asked for.
-    pub(crate) fn doubtful(&self, now: Duration) -> Vec<String> {
-        let is_doubtful = |sighting: &Sighting| now.saturating_sub(sighting.since) + ASKED_BEFORE >= SILENCE;
-        self.0.iter().filter(|(_, sighting)| is_doubtful(sighting)).map(|(name, _)| name.clone()).collect()
+    /// Returns the nodes whose leases are close enough to takeover that they must be polled.
+    pub(crate) fn suspect_nodes(&self, now: Duration) -> Vec<String> {
+        let is_suspect = |observation: &Observation| {
+            now.saturating_sub(observation.since) + POLL_LEAD_TIME >= TAKEOVER_DELAY
+        };
+        self.0
+            .iter()
+            .filter(|(_, observation)| is_suspect(observation))
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
-    /// The store was asked for a lease at this time, and has answered its version; `None`: it has not answered. Returns whether the lease may be
-    /// taken, if it is at that version still.
-    pub(crate) fn confirm(&mut self, machine: &str, found: Option<Version>, now: Duration) -> bool {
-        let Some(sighting) = self.0.get_mut(machine) else { return false };
-        if found != Some(sighting.version) {
-            *sighting = Sighting::new(found.unwrap_or(sighting.version), now);
+    /// Records the version that a poll returned, or `None` if the store did not respond. Returns whether the
+    /// lease may be taken over with a write conditional on that version.
+    pub(crate) fn confirm(&mut self, node: &str, polled_version: Option<Version>, now: Duration) -> bool {
+        let Some(observation) = self.0.get_mut(node) else { return false };
+        if polled_version != Some(observation.version) {
+            *observation = Observation::new(polled_version.unwrap_or(observation.version), now);
             return false;
         }
-        let confirmed_since = *sighting.confirmed_since.get_or_insert(now);
-        let passed = |since: Duration| now.saturating_sub(since);
-        passed(sighting.since) >= SILENCE && passed(confirmed_since) >= SURE_AFTER
+        let confirmed_since = *observation.confirmed_since.get_or_insert(now);
+        let elapsed = |since: Duration| now.saturating_sub(since);
+        elapsed(observation.since) >= TAKEOVER_DELAY && elapsed(confirmed_since) >= CONFIRMATION_PERIOD
     }
 }

@@ -1,16 +1,16 @@
-//! Records about backups. The backups themselves are described at their targets.
+//! Backup schedules and targets. The backups' own metadata is stored at their targets.
 
 use metadata_store::Entity;
 use serde::{Deserialize, Serialize};
 
-/// When an instance is backed up.
+/// An instance's backup schedule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BackupSchedule {
     pub(crate) target: String,
     pub(crate) interval_s: u32,
     pub(crate) keep: u32,
     pub(crate) last_attempt_unix_ms: u64,
-    /// Why that attempt failed.
+    /// The error of the last attempt, if it failed.
     pub(crate) error: String,
 }
 
@@ -18,12 +18,12 @@ pub(crate) struct BackupSchedule {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BackupDisk {
     pub(crate) target: String,
-    /// The key of its manifest.
+    /// The object key of the backup's manifest.
     pub(crate) manifest: String,
     pub(crate) index: usize,
 }
 
-/// A place in some S3. Its name is in its key.
+/// An S3 location for backups. The target's name is part of the record's key.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TargetRecord {
     pub(crate) endpoint: String,

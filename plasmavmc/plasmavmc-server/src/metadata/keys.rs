@@ -3,32 +3,32 @@
 //! ```text
 //! /plasmavmc/instances/<project>/<id>        a virtual machine
 //! /plasmavmc/volumes/<project>/<id>          a disk
-//! /plasmavmc/snapshots/<project>/<id>        what disks were at one moment
-//! /plasmavmc/images/<project>/<id>           what disks are made of
-//! /plasmavmc/key-pairs/<project>/<id>        a public key of SSH
-//! /plasmavmc/groups/<project>/<id>           which instances are near each other, or away from each other
-//! /plasmavmc/templates/<project>/<id>        a guest that has booted, for instances that go on from there
-//! /plasmavmc/homes/<id>                      which project has something
-//! /plasmavmc/names/<kind>/<project>/<name>   which of a kind have the name
-//! /plasmavmc/public/<name>/<id>              an image that is for all projects
-//! /plasmavmc/uses/<image>/<id>               a volume or an instance that is made of an image
-//! /plasmavmc/tokens/<project>/<token>        which instance a client's token has made
-//! /plasmavmc/projects/<id>                   how much a project has, and may have
-//! /plasmavmc/hosts/<machine>                 what a machine has for instances
-//! /plasmavmc/cordons/<machine>               no new instance is put there
-//! /plasmavmc/reserved/<machine>              what instances have there
-//! /plasmavmc/leases/<machine>                who may run the instances there that recover
-//! /plasmavmc/guests/<machine>/<id>           what the machine makes of an instance
-//! /plasmavmc/deletions/<machine>/<id>        a volume whose files the machine is to delete
-//! /plasmavmc/backup-targets/<name>           where backups can go
-//! /plasmavmc/machines/<machine>              by which records a machine works
+//! /plasmavmc/snapshots/<project>/<id>        a point-in-time copy of disks
+//! /plasmavmc/images/<project>/<id>           a source image for disks
+//! /plasmavmc/key-pairs/<project>/<id>        an SSH public key
+//! /plasmavmc/groups/<project>/<id>           an affinity or anti-affinity group
+//! /plasmavmc/templates/<project>/<id>        a booted guest's state, which instances resume from
+//! /plasmavmc/homes/<id>                      index: resource ID to project
+//! /plasmavmc/names/<kind>/<project>/<name>   index: name to resource IDs
+//! /plasmavmc/public/<name>/<id>              index: public images by name
+//! /plasmavmc/uses/<image>/<id>               index: volumes and instances that use an image
+//! /plasmavmc/tokens/<project>/<token>        the instance created with an idempotency token
+//! /plasmavmc/projects/<id>                   a project's usage and quota
+//! /plasmavmc/hosts/<node>                    a node's capacity for instances
+//! /plasmavmc/cordons/<node>                  marks a node as unschedulable
+//! /plasmavmc/reserved/<node>                 resources reserved by a node's instances
+//! /plasmavmc/leases/<node>                   the lease that fences a node's recoverable instances
+//! /plasmavmc/guests/<node>/<id>              an instance's status, as reported by its node
+//! /plasmavmc/deletions/<node>/<id>           a volume whose files the node must delete
+//! /plasmavmc/backup-targets/<name>           a backup destination
+//! /plasmavmc/machines/<node>                 which records a node has applied
 //! ```
 
 use uuid::Uuid;
 
 pub(crate) const PREFIX: &str = "/plasmavmc/";
-/// The prefixes of what machines write, and of what is written of them.
-pub(crate) const MACHINES: &str = "/plasmavmc/machines/";
+/// Prefixes of per-node records.
+pub(crate) const NODES: &str = "/plasmavmc/machines/";
 pub(crate) const HOSTS: &str = "/plasmavmc/hosts/";
 pub(crate) const CORDONS: &str = "/plasmavmc/cordons/";
 pub(crate) const RESERVED: &str = "/plasmavmc/reserved/";
@@ -36,13 +36,13 @@ pub(crate) const LEASES: &str = "/plasmavmc/leases/";
 pub(crate) const GUESTS: &str = "/plasmavmc/guests/";
 pub(crate) const DELETIONS: &str = "/plasmavmc/deletions/";
 pub(crate) const BACKUP_TARGETS: &str = "/plasmavmc/backup-targets/";
-/// The prefix of all images that are for everybody.
+/// The prefix of the index of public images.
 pub(crate) const PUBLIC: &str = "/plasmavmc/public/";
 /// The collections that count against a project's metadata budget.
 pub(crate) const COLLECTIONS: &[&str] =
     &["instances", "volumes", "snapshots", "images", "key-pairs", "groups", "templates"];
 
-/// What there is in projects.
+/// The kinds of resource that a project owns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Instance,
@@ -54,9 +54,9 @@ pub(crate) enum Kind {
     Template,
 }
 
-/// What a record is about, if machines work by it.
+/// Identifies a resource whose record nodes reconcile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum ResourceId {
     Instance(Uuid),
     Volume(Uuid),
     Snapshot(Uuid),
@@ -65,8 +65,8 @@ pub(crate) enum Place {
 }
 
 impl Kind {
-    /// What people call one.
-    pub(crate) fn word(self) -> &'static str {
+    /// Returns the kind's name for use in messages.
+    pub(crate) fn display_name(self) -> &'static str {
         match self {
             Self::Instance => "instance",
             Self::Volume => "volume",
@@ -78,7 +78,7 @@ impl Kind {
         }
     }
 
-    fn folder(self) -> &'static str {
+    fn collection(self) -> &'static str {
         match self {
             Self::Instance => "instances",
             Self::Volume => "volumes",
@@ -91,49 +91,50 @@ impl Kind {
     }
 }
 
-/// The prefix of all of a kind; with a project, of its own.
-pub(crate) fn all(kind: Kind, project: Option<&str>) -> String {
-    let folder = kind.folder();
+/// Returns the prefix of all resources of `kind`, optionally limited to one project.
+pub(crate) fn collection_prefix(kind: Kind, project: Option<&str>) -> String {
+    let collection = kind.collection();
     match project {
-        Some(project) => format!("{PREFIX}{folder}/{project}/"),
-        None => format!("{PREFIX}{folder}/"),
+        Some(project) => format!("{PREFIX}{collection}/{project}/"),
+        None => format!("{PREFIX}{collection}/"),
     }
 }
 
 pub(crate) fn object(kind: Kind, project: &str, id: Uuid) -> String {
-    format!("{PREFIX}{}/{project}/{id}", kind.folder())
+    format!("{PREFIX}{}/{project}/{id}", kind.collection())
 }
 
-/// Which project has something of which only the id is known.
-pub(crate) fn home(id: Uuid) -> String {
+/// Returns the key of the index entry that maps a resource ID to its project.
+pub(crate) fn project_index(id: Uuid) -> String {
     format!("{PREFIX}homes/{id}")
 }
 
 pub(crate) fn name(kind: Kind, project: &str, name: &str) -> String {
-    format!("{PREFIX}names/{}/{project}/{name}", kind.folder())
+    format!("{PREFIX}names/{}/{project}/{name}", kind.collection())
 }
 
-/// The prefix of the images for everybody that have this name.
-pub(crate) fn publics(name: &str) -> String {
+/// Returns the prefix of the public images named `name`.
+pub(crate) fn public_images(name: &str) -> String {
     format!("{PUBLIC}{name}/")
 }
 
-/// An image for everybody, by its name.
-pub(crate) fn public(name: &str, id: Uuid) -> String {
-    format!("{}{id}", publics(name))
+/// Returns the key of a public image's entry in the name index.
+pub(crate) fn public_image(name: &str, id: Uuid) -> String {
+    format!("{}{id}", public_images(name))
 }
 
-/// The prefix of what is made of an image.
-pub(crate) fn uses(image: Uuid) -> String {
+/// Returns the prefix of the entries for the volumes and instances that use `image`.
+pub(crate) fn image_uses(image: Uuid) -> String {
     format!("{PREFIX}uses/{image}/")
 }
 
-/// A volume or an instance that is made of an image.
-pub(crate) fn used_by(image: Uuid, user: Uuid) -> String {
-    format!("{}{user}", uses(image))
+/// Returns the key that records the use of `image` by the volume or instance `user`.
+pub(crate) fn image_use(image: Uuid, user: Uuid) -> String {
+    format!("{}{user}", image_uses(image))
 }
 
-/// Which instance a client's token has made. A token may have any characters, so its digest is in the key.
+/// Returns the key that maps an idempotency token to its instance. A token may contain any characters, so the
+/// key holds its digest.
 pub(crate) fn token(project: &str, digest: &str) -> String {
     format!("{PREFIX}tokens/{project}/{digest}")
 }
@@ -142,70 +143,72 @@ pub(crate) fn project(id: &str) -> String {
     format!("{PREFIX}projects/{id}")
 }
 
-pub(crate) fn host(machine: &str) -> String {
-    format!("{HOSTS}{machine}")
+pub(crate) fn host(node: &str) -> String {
+    format!("{HOSTS}{node}")
 }
 
-pub(crate) fn cordon(machine: &str) -> String {
-    format!("{CORDONS}{machine}")
+pub(crate) fn cordon(node: &str) -> String {
+    format!("{CORDONS}{node}")
 }
 
-pub(crate) fn reserved(machine: &str) -> String {
-    format!("{RESERVED}{machine}")
+pub(crate) fn reserved(node: &str) -> String {
+    format!("{RESERVED}{node}")
 }
 
-pub(crate) fn lease(machine: &str) -> String {
-    format!("{LEASES}{machine}")
+pub(crate) fn lease(node: &str) -> String {
+    format!("{LEASES}{node}")
 }
 
-/// The prefix of what a machine makes of its instances.
-pub(crate) fn guests(machine: &str) -> String {
-    format!("{GUESTS}{machine}/")
+/// Returns the prefix of the guest statuses that a node reports.
+pub(crate) fn guests(node: &str) -> String {
+    format!("{GUESTS}{node}/")
 }
 
-pub(crate) fn guest(machine: &str, instance: Uuid) -> String {
-    format!("{}{instance}", guests(machine))
+pub(crate) fn guest(node: &str, instance: Uuid) -> String {
+    format!("{}{instance}", guests(node))
 }
 
-/// The prefix of the volumes whose files a machine is to delete.
-pub(crate) fn deletions(machine: &str) -> String {
-    format!("{DELETIONS}{machine}/")
+/// Returns the prefix of the volumes whose files a node must delete.
+pub(crate) fn deletions(node: &str) -> String {
+    format!("{DELETIONS}{node}/")
 }
 
-pub(crate) fn deletion(machine: &str, volume: Uuid) -> String {
-    format!("{}{volume}", deletions(machine))
+pub(crate) fn deletion(node: &str, volume: Uuid) -> String {
+    format!("{}{volume}", deletions(node))
 }
 
-pub(crate) fn machine(name: &str) -> String {
-    format!("{MACHINES}{name}")
+pub(crate) fn node(name: &str) -> String {
+    format!("{NODES}{name}")
 }
 
-/// What a record is about, if machines work by it.
-pub(crate) fn place(key: &str) -> Option<Place> {
+/// Parses the key of a resource that nodes reconcile. Returns `None` for any other key.
+pub(crate) fn parse_resource_id(key: &str) -> Option<ResourceId> {
     let mut parts = key.strip_prefix(PREFIX)?.split('/');
-    let (folder, _project, id) = (parts.next()?, parts.next()?, parts.next()?);
+    let collection = parts.next()?;
+    let _project = parts.next()?;
+    let id = parts.next()?;
     let id = id.parse().ok().filter(|_| parts.next().is_none())?;
-    match folder {
-        "instances" => Some(Place::Instance(id)),
-        "volumes" => Some(Place::Volume(id)),
-        "snapshots" => Some(Place::Snapshot(id)),
-        "images" => Some(Place::Image(id)),
-        "templates" => Some(Place::Template(id)),
+    match collection {
+        "instances" => Some(ResourceId::Instance(id)),
+        "volumes" => Some(ResourceId::Volume(id)),
+        "snapshots" => Some(ResourceId::Snapshot(id)),
+        "images" => Some(ResourceId::Image(id)),
+        "templates" => Some(ResourceId::Template(id)),
         _ => None,
     }
 }
 
-/// The volumes on a node that no record knows to be there.
-pub(crate) fn orphans(machine: &str) -> String {
-    format!("{PREFIX}orphans/{machine}")
+/// Returns the key of a node's list of orphaned volumes: those that no record places on the node.
+pub(crate) fn orphans(node: &str) -> String {
+    format!("{PREFIX}orphans/{node}")
 }
 
-/// The project in the key of something that a project has.
+/// Extracts the project from a resource's key.
 pub(crate) fn project_of(key: &str) -> &str {
     key.rsplit('/').nth(1).unwrap_or_default()
 }
 
-/// The last part of a key, if that is an id.
+/// Parses the last segment of a key as an ID.
 pub(crate) fn id_of(key: &str) -> Option<Uuid> {
     key.rsplit('/').next()?.parse().ok()
 }
@@ -215,24 +218,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_machines_work_by_is_read_back_from_its_key() {
+    fn parses_only_keys_of_reconciled_resources() {
         let id = Uuid::now_v7();
         for (key, expected) in [
-            (object(Kind::Instance, "shop", id), Some(Place::Instance(id))),
-            (object(Kind::Volume, "shop", id), Some(Place::Volume(id))),
-            (object(Kind::Snapshot, "shop", id), Some(Place::Snapshot(id))),
-            (object(Kind::Image, "shop", id), Some(Place::Image(id))),
-            (object(Kind::Template, "shop", id), Some(Place::Template(id))),
+            (object(Kind::Instance, "shop", id), Some(ResourceId::Instance(id))),
+            (object(Kind::Volume, "shop", id), Some(ResourceId::Volume(id))),
+            (object(Kind::Snapshot, "shop", id), Some(ResourceId::Snapshot(id))),
+            (object(Kind::Image, "shop", id), Some(ResourceId::Image(id))),
+            (object(Kind::Template, "shop", id), Some(ResourceId::Template(id))),
             (object(Kind::KeyPair, "shop", id), None),
             (object(Kind::Group, "shop", id), None),
             (name(Kind::Instance, "shop", &id.to_string()), None),
             (guest("host-1", id), None),
             (deletion("host-1", id), None),
             (lease("host-1"), None),
-            (home(id), None),
+            (project_index(id), None),
             (project("shop"), None),
         ] {
-            assert_eq!(place(&key), expected, "{key}");
+            assert_eq!(parse_resource_id(&key), expected, "{key}");
         }
         let key = object(Kind::Volume, "shop", id);
         assert_eq!((project_of(&key), id_of(&key)), ("shop", Some(id)));

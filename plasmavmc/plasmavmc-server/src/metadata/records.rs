@@ -14,79 +14,81 @@ use uuid::Uuid;
 use super::backups::{BackupDisk, BackupSchedule};
 use crate::hardware::{Capabilities, Hardware};
 
-/// A virtual machine as it is wanted. Its project is in its key.
+/// The desired state of an instance. Its project is part of the record's key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct InstanceRecord {
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u32,
-    /// `None`: it was made of a volume.
+    /// `None` if the instance was created from a volume.
     pub(crate) image: Option<Uuid>,
-    /// It goes on from this one when it is started for the first time, if its machine has that.
+    /// The template that the instance resumes from on its first start, if its node has a copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) template: Option<Uuid>,
-    /// The first one is what it boots from. An image that is a kernel makes none.
+    /// The first disk is the boot disk. No disk is created for a kernel image.
     pub(crate) disks: Vec<DiskRecord>,
     pub(crate) nics: Vec<NicRecord>,
     pub(crate) first_boot: FirstBootRecord,
     pub(crate) power: Power,
-    /// How often it was to be restarted.
+    /// The number of restarts requested so far.
     #[serde(default)]
     pub(crate) restarts: u64,
-    /// How long it may take to switch itself off before it is switched off.
+    /// How long the guest may take to shut down before it is powered off.
     pub(crate) patience_s: u32,
-    /// How often its disks were to be taken back, and to which snapshot the last time.
+    /// The latest request to restore the disks from a snapshot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) restore: Option<RestoreRecord>,
-    /// Where it is.
+    /// The node that the instance is assigned to.
     pub(crate) machine: String,
-    /// Where it is to go: its machine sees to that.
+    /// The node to move the instance to. The current node performs the move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) destination: Option<String>,
-    /// Rises whenever it is put somewhere else. What ran it before may not any more.
+    /// Incremented whenever the instance is reassigned. A guest from an earlier epoch must no longer run.
     pub(crate) epoch: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<Uuid>,
-    /// It is started elsewhere when its machine is lost.
+    /// Whether the instance is restarted on another node when its node fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) recovers: bool,
-    /// Its guest ends with the lease of its machine. Only then may it be started elsewhere without asking the machine.
+    /// Whether the guest is killed when its node's lease expires. Only then may the instance be restarted
+    /// elsewhere without contacting the node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_leased: bool,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
-    /// Rises with each change that its machine has to make real.
+    /// Incremented by each change that the node must apply.
     pub(crate) generation: u64,
-    /// What the last one was for, such as "start".
+    /// The operation that caused the latest generation, such as "start".
     pub(crate) change: String,
     pub(crate) changed_unix_ms: u64,
-    /// It is being deleted.
+    /// Whether the instance is being deleted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_going: bool,
-    /// Under which key its client's token is.
+    /// The key under which the client's idempotency token is stored.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) token: String,
     pub(crate) stamp: Stamp,
-    /// `None`: that of the second release, with virtio devices only.
+    /// `None` means the hardware of the second release, which has only virtio devices.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hardware: Option<Hardware>,
-    /// The image in its CD drive.
+    /// The image in the CD drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cdrom: Option<Uuid>,
-    /// How it moves to its destination; `None`: with a restart.
+    /// The live migration mode for the move to `destination`. `None` means that the move restarts the guest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) live_move: Option<LiveMove>,
-    /// The migration that has brought it here. Memory from any other attempt is outdated.
+    /// The migration that moved the instance to its current node. Memory state from any other attempt is
+    /// stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) migration: Option<Uuid>,
-    /// Volumes that it still has until the guest releases them.
+    /// Volumes that stay attached until the guest releases them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) detaching: BTreeSet<Uuid>,
     /// The device names that volumes were attached with.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) devices: BTreeMap<Uuid, String>,
-    /// The generation that its node has rolled back, and why.
+    /// The generation that the node rolled back, and the reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rollback: Option<(u64, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,18 +96,19 @@ pub(crate) struct InstanceRecord {
 }
 
 impl InstanceRecord {
-    /// The one of its disks that the guest does not see as such.
+    /// Returns the volume that holds firmware state. It is listed in `disks`, but the guest does not see it
+    /// as a disk.
     pub(crate) fn firmware_volume(&self) -> Option<Uuid> {
         self.hardware.as_ref()?.firmware_volume
     }
 
-    /// The others.
+    /// Returns all disks except the firmware volume.
     pub(crate) fn visible_disks(&self) -> impl Iterator<Item = &DiskRecord> {
         self.disks.iter().filter(|disk| Some(disk.volume) != self.firmware_volume())
     }
 }
 
-/// What a guest does while its memory is copied.
+/// Whether a guest runs or is paused while its memory is migrated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum LiveMove {
@@ -117,36 +120,35 @@ pub(crate) enum LiveMove {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DiskRecord {
     pub(crate) volume: Uuid,
-    /// It is deleted with the instance.
+    /// Whether the volume is deleted with the instance.
     pub(crate) ends_with_instance: bool,
 }
 
-/// A network interface of an instance: a port of PrismNET's.
+/// An instance's network interface, backed by a PrismNET port.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NicRecord {
     pub(crate) port: Uuid,
     pub(crate) network: Uuid,
-    /// Such as `02:00:00:00:01:0a`.
+    /// For example, `02:00:00:00:01:0a`.
     pub(crate) mac: String,
     pub(crate) addresses: Vec<IpAddr>,
-    /// Most bytes of a packet.
     pub(crate) mtu: u16,
-    /// It was made for the instance, and is deleted with it.
+    /// Whether the port was created for the instance and is deleted with it.
     pub(crate) ends_with_instance: bool,
 }
 
-/// What a guest is told when it boots for the first time.
+/// The configuration passed to a guest on its first boot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FirstBootRecord {
     pub(crate) host_name: String,
-    /// As in `authorized_keys`, by the names of their key pairs.
+    /// Public keys in `authorized_keys` format, by key pair name.
     pub(crate) keys: BTreeMap<String, String>,
-    /// In Base64.
+    /// Base64-encoded.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) user_data: String,
 }
 
-/// What is wanted of an instance's processors.
+/// An instance's desired power state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Power {
@@ -155,10 +157,10 @@ pub(crate) enum Power {
     Off,
 }
 
-/// An order to take disks back.
+/// A request to restore an instance's disks from a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RestoreRecord {
-    /// Which order it is.
+    /// The request's sequence number.
     pub(crate) count: u64,
     pub(crate) snapshot: Uuid,
 }
@@ -171,28 +173,28 @@ impl Entity for InstanceRecord {
 /// A disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VolumeRecord {
-    /// Empty: it is found by its id alone.
+    /// Empty if the volume is identified only by its ID.
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) size_bytes: u64,
-    /// What it begins with; `None`: zeros.
+    /// The image that provides the initial content. `None` means zero-filled.
     pub(crate) image: Option<Uuid>,
-    /// Where its data is; `None`: there is none yet.
+    /// The node that stores the data. `None` if the volume has no data yet.
     pub(crate) machine: Option<String>,
-    /// Another machine that has room for a copy of it.
+    /// Another node on which space is reserved for a replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) twin: Option<String>,
-    /// The other machines whose copies have all that was acknowledged to a guest.
+    /// The other nodes whose replicas contain every write acknowledged to the guest.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) copies: BTreeSet<String>,
     pub(crate) instance: Option<Uuid>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
     pub(crate) stamp: Stamp,
-    /// What it begins with, in place of an image.
+    /// The backup that provides the initial content, instead of an image.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupDisk>,
-    /// Labels of EC2's clients.
+    /// `zone` and `volume_type` are labels set by EC2 clients.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) zone: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -204,7 +206,7 @@ impl Entity for VolumeRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What the disks of an instance were at one moment. Its id is the name of the snapshot in each disk.
+/// A point-in-time snapshot of an instance's disks. Its ID is also the snapshot's name inside each disk.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotRecord {
     pub(crate) name: String,
@@ -212,27 +214,27 @@ pub(crate) struct SnapshotRecord {
     pub(crate) instance: Uuid,
     pub(crate) volumes: BTreeSet<Uuid>,
     pub(crate) state: SnapshotState,
-    /// Why it has failed.
+    /// The failure reason, if the state is `Failed`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) error: String,
     pub(crate) stamp: Stamp,
-    /// What it counts for in the project's quota of volumes.
+    /// The amount charged to the project's volume quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quota_gib: Option<u64>,
-    /// A backup or an export reads it, and the node deletes it afterwards.
+    /// Whether the snapshot exists only for a backup or export. The node deletes it afterwards.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_temporary: bool,
 }
 
-/// How far a snapshot is.
+/// A snapshot's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum SnapshotState {
-    /// The machine of the instance is to take it.
+    /// Waiting for the instance's node to take the snapshot.
     Wanted,
     Ready,
     Failed,
-    /// The machine is to take it out of the disks. The record goes then.
+    /// Waiting for the node to delete the snapshot from the disks. The record is deleted afterwards.
     Going,
 }
 
@@ -241,19 +243,21 @@ impl Entity for SnapshotRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What instances are made of. Its data is in object storage, under its id, before the record is there.
+/// An image that instances are created from. Its data is written to object storage, under its ID, before this
+/// record is created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ImageRecord {
     pub(crate) name: String,
     pub(crate) description: String,
     pub(crate) format: Format,
-    /// What it takes in object storage.
+    /// The size in object storage.
     pub(crate) stored_bytes: u64,
-    /// What a disk that is made of it has at least; 0: it makes none.
+    /// The minimum size of a disk created from the image, or 0 if the image yields no disk.
     pub(crate) disk_bytes: u64,
-    /// SHA-256 of what was imported, in hexadecimal digits.
+    /// The hex-encoded SHA-256 of the imported data.
     pub(crate) sha256: String,
-    /// The same of each object, by its name below the image's id: `disk`, or `kernel` and `initrd`.
+    /// The size and digest of each stored object, by its name under the image's ID: `disk`, or `kernel` and
+    /// `initrd`.
     pub(crate) parts: BTreeMap<String, PartRecord>,
     pub(crate) is_public: bool,
     pub(crate) memory_mib_min: u32,
@@ -261,27 +265,28 @@ pub(crate) struct ImageRecord {
     pub(crate) kernel_arguments: String,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
-    /// It was deleted. Only machines still find it, for what was made of it before; the record goes with the last of that.
+    /// Whether the image was deleted. It stays visible only to nodes, for the resources created from it
+    /// earlier. The record is removed with the last of them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_gone: bool,
     pub(crate) stamp: Stamp,
 }
 
-/// An object of an image.
+/// One of an image's objects in object storage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PartRecord {
     pub(crate) bytes: u64,
     pub(crate) sha256: String,
 }
 
-/// How images are kept.
+/// An image's storage format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Format {
     Raw,
     Qcow2,
     Iso,
-    /// Linux itself, without a disk.
+    /// A Linux kernel that is booted directly, without a disk.
     Kernel,
 }
 
@@ -290,7 +295,7 @@ impl Entity for ImageRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A guest that has booted, and from which instances go on.
+/// The saved state of a booted guest, from which new instances resume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TemplateRecord {
     pub(crate) name: String,
@@ -298,30 +303,30 @@ pub(crate) struct TemplateRecord {
     pub(crate) image: Uuid,
     pub(crate) cpus: u32,
     pub(crate) memory_mib: u32,
-    /// What it writes to its console when it is ready. Empty: it is when its agent answers.
+    /// The console output that signals readiness. If empty, the guest is ready when its agent responds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) ready_text: String,
-    /// What the machines have of it, by their names.
+    /// The status of each node's copy, by node name.
     pub(crate) copies: BTreeMap<String, TemplateCopy>,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) hardware: Option<Hardware>,
 }
 
-/// What a machine has of a template. It has booted its own.
+/// The status of one node's copy of a template. Each node boots its own copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TemplateCopy {
     pub(crate) state: TemplateState,
-    /// Why it has failed.
+    /// The failure reason, if the state is `Failed`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) error: String,
 }
 
-/// How far a machine is with a template.
+/// The build state of a template on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum TemplateState {
-    /// The machine is to boot it.
+    /// Waiting for the node to boot the template.
     Wanted,
     Ready,
     Failed,
@@ -332,7 +337,7 @@ impl Entity for TemplateRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Something is made of an image. Its key says it all.
+/// Marks that a resource uses an image. Both IDs are in the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UseRecord {}
 
@@ -341,11 +346,11 @@ impl Entity for UseRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A public key of SSH.
+/// An SSH public key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyPairRecord {
     pub(crate) name: String,
-    /// As in `authorized_keys`.
+    /// In `authorized_keys` format.
     pub(crate) public_key: String,
     pub(crate) stamp: Stamp,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -357,21 +362,21 @@ impl Entity for KeyPairRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Which instances are near each other, or away from each other.
+/// An affinity or anti-affinity group of instances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GroupRecord {
     pub(crate) name: String,
     pub(crate) rule: Rule,
     pub(crate) domain: Domain,
-    /// Where there is no other way, the rule is broken.
+    /// Whether the rule may be violated when no placement satisfies it.
     pub(crate) is_soft: bool,
-    /// At which machine each one is.
+    /// The node of each member instance.
     pub(crate) members: BTreeMap<Uuid, String>,
     pub(crate) stamp: Stamp,
 }
 
 impl GroupRecord {
-    /// The rule for an instance of it, by where the others are.
+    /// Returns the placement constraint for one member, given the nodes of the other members.
     pub(crate) fn as_rule<'a>(&self, others: &'a BTreeMap<Uuid, String>) -> Group<'a> {
         Group { rule: self.rule, domain: self.domain, is_soft: self.is_soft, members: others }
     }
@@ -382,11 +387,11 @@ impl Entity for GroupRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Which instance a client's token has made.
+/// Maps a client's idempotency token to the instance that it created.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     pub(crate) instance: Uuid,
-    /// SHA-256 of the request, in hexadecimal digits.
+    /// The hex-encoded SHA-256 of the request.
     pub(crate) request: String,
 }
 
@@ -395,20 +400,20 @@ impl Entity for TokenRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a machine has for instances. It writes this when it starts, and when it has changed.
+/// A node's capacity and capabilities. The node writes this record at startup and whenever they change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct HostRecord {
     pub(crate) zone: String,
     pub(crate) capacity: Resources,
-    /// `kvm` or `tcg`, and why that one.
+    /// `kvm` or `tcg`. `accelerator_reason` explains the choice.
     pub(crate) accelerator: String,
     pub(crate) accelerator_reason: String,
-    /// What ChainFire calls the machine.
+    /// The node's name in ChainFire.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) node: String,
-    /// Where its process is asked, as a URL.
+    /// The URL of the node's API.
     pub(crate) api: String,
-    /// `None`: it runs the second release.
+    /// `None` if the node runs the second release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) capabilities: Option<Capabilities>,
 }
@@ -418,7 +423,7 @@ impl Entity for HostRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// No new instance is put at a machine. Its key says it all.
+/// Excludes the node named in the key from the placement of new instances.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CordonRecord {
     pub(crate) by: String,
@@ -429,12 +434,13 @@ impl Entity for CordonRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What instances have at a machine. Whoever puts one there, or takes one away, compares it: so nothing is given out twice.
+/// The resources reserved on a node. Every transaction that adds or removes an instance compares this
+/// record's version, so nothing is allocated twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReservedRecord {
-    /// Without their disks.
+    /// Resources per instance, excluding disk space.
     pub(crate) instances: BTreeMap<Uuid, Resources>,
-    /// The room on its disks, in GiB, of volumes that are there or will be, also of those that no instance has.
+    /// Disk space in GiB per volume, including unattached volumes and those not yet created on the node.
     #[serde(default)]
     pub(crate) volumes: BTreeMap<Uuid, u64>,
 }
@@ -444,18 +450,19 @@ impl Entity for ReservedRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// Who may run the instances of a machine that are leased: the machine itself, for as long as it writes this again and again. When it does not,
-/// another one puts itself here, and starts them elsewhere. Only the version of the record changes mostly.
+/// Names the owner of a node's leased instances. The node itself is the owner for as long as it renews this
+/// record. If it stops, another node takes over and restarts the instances elsewhere. A renewal changes only
+/// the record's version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LeaseRecord {
-    /// The name of a machine.
+    /// A node name.
     pub(crate) owner: String,
 }
 
 impl LeaseRecord {
-    /// The lease as this machine writes it.
-    pub(crate) fn new(machine: &str) -> Self {
-        Self { owner: machine.to_owned() }
+    /// Creates a lease owned by the given node.
+    pub(crate) fn new(node: &str) -> Self {
+        Self { owner: node.to_owned() }
     }
 }
 
@@ -464,18 +471,19 @@ impl Entity for LeaseRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// A machine is to delete the files of a volume, and then this. Its key says it all.
+/// Instructs a node to delete a volume's files, and then this record. The key names the node and the volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DeletionRecord {
-    /// Only a copy may go that was begun at this version of the volume's record, or later. Any other file may be the only one.
+    /// If set, only a copy started at or after this version of the volume's record may be deleted. Any other
+    /// file may hold the only copy of the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) copied_since: Option<u64>,
 }
 
-/// The volumes that have files on a node, although no record says so.
+/// The volumes that have files on a node although no record places them there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct OrphansRecord {
-    /// With their sizes.
+    /// The size of each volume.
     pub(crate) volumes: BTreeMap<Uuid, u64>,
 }
 
@@ -489,25 +497,25 @@ impl Entity for DeletionRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// What a machine makes of an instance. Only that machine writes it.
+/// An instance's status as reported by a node. Only that node writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct GuestRecord {
-    /// Why the last order was dropped, which left the instance as it was.
+    /// Why the last requested change was rejected, leaving the instance unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) refusal: Option<String>,
-    /// What it has made real, or has given up.
+    /// The latest generation that the node has applied or given up on.
     pub(crate) generation: u64,
     pub(crate) state: GuestState,
-    /// What is being done, or why it has failed. For people.
+    /// A human-readable description of the current operation or failure.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) reason: String,
-    /// How much of that is done.
+    /// The progress of the current operation.
     #[serde(default)]
     pub(crate) percent: u8,
     pub(crate) since_unix_ms: u64,
 }
 
-/// What an instance does.
+/// The observed state of a guest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum GuestState {
@@ -524,17 +532,17 @@ impl Entity for GuestRecord {
     const SCHEMA: u32 = 1;
 }
 
-/// By which records a machine works.
+/// The store version up to which a node has applied the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct MachineRecord {
-    /// What ChainFire calls the machine.
+pub(crate) struct NodeRecord {
+    /// The node's name in ChainFire.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) node: String,
     pub(crate) version: Version,
     pub(crate) reported_unix_ms: u64,
 }
 
-impl Entity for MachineRecord {
+impl Entity for NodeRecord {
     const KIND: &'static str = "Machine";
     const SCHEMA: u32 = 1;
 }

@@ -1,4 +1,4 @@
-//! The devices of the machine that guests get their packets by, as far as somebody waits for them.
+//! Names guests' TAP devices and checks whether they are up.
 
 use std::{
     io,
@@ -8,34 +8,34 @@ use std::{
 use nix::{errno::Errno, libc};
 use uuid::Uuid;
 
-/// What an interface that is up has among its flags (`IFF_UP`).
-const UP: u16 = 1;
+const IFF_UP: u16 = 1;
 
-/// `struct ifreq`, as far as it is needed here.
+/// `struct ifreq`, with only the fields needed here.
 #[repr(C)]
-struct Request {
+struct IfReq {
     name: [u8; libc::IFNAMSIZ],
     flags: u16,
-    others: [u8; 22],
+    padding: [u8; 22],
 }
 
-/// What the device of a port is called that a user opens. For another user, it is another device.
+/// Returns the name of the TAP device for `port` and the UID `user`. A different UID gets a different device.
 pub(crate) fn name(port: Uuid, user: u32) -> String {
-    let (port, user) = (port.as_u128() & 0xffff_ffff, user & 0xffff);
+    let port = port.as_u128() & 0xffff_ffff;
+    let user = user & 0xffff;
     format!("pv{port:08x}{user:04x}")
 }
 
-/// Whether there is such a device, and packets get through. PrismNET puts it up last.
+/// Returns whether the device exists and is up. PrismNET brings it up last, so it then forwards packets.
 pub(super) fn is_up(name: &str) -> io::Result<bool> {
-    let mut request = Request { name: [0; libc::IFNAMSIZ], flags: 0, others: [0; 22] };
-    // The last byte stays 0.
-    let place = request.name.get_mut(..name.len()).filter(|place| place.len() < libc::IFNAMSIZ);
-    place.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(name.as_bytes());
+    let mut request = IfReq { name: [0; libc::IFNAMSIZ], flags: 0, padding: [0; 22] };
+    // Leave space for the terminating NUL.
+    let buffer = request.name.get_mut(..name.len()).filter(|buffer| buffer.len() < libc::IFNAMSIZ);
+    buffer.ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(name.as_bytes());
     let socket = UnixDatagram::unbound()?;
-    // SAFETY: the kernel reads and writes a `struct ifreq`, which is as long as the request, and nothing behind it.
-    let asked = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCGIFFLAGS, &raw mut request) };
-    match Errno::result(asked) {
-        Ok(_) => Ok(request.flags & UP != 0),
+    // SAFETY: the kernel reads and writes exactly one `struct ifreq`, which has the same size as `request`.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCGIFFLAGS, &raw mut request) };
+    match Errno::result(result) {
+        Ok(_) => Ok(request.flags & IFF_UP != 0),
         Err(Errno::ENODEV) => Ok(false),
         Err(error) => Err(error.into()),
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn device_that_is_not_there_is_not_up() {
+    fn missing_device_is_not_up() {
         let name = name(Uuid::now_v7(), 1_900_065_535);
         assert_eq!(name.len(), 14);
         assert!(!is_up(&name).unwrap());
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn another_user_gets_another_device() {
+    fn device_name_depends_on_user() {
         let port = Uuid::now_v7();
         assert_ne!(name(port, 1_900_000_001), name(port, 1_900_000_002));
         assert_eq!(name(port, 1_900_000_001), name(port, 1_900_000_001));

@@ -1,4 +1,4 @@
-//! Ports that guests are plugged into.
+//! Binds ports to guests' TAP devices.
 
 use std::time::Duration;
 
@@ -9,24 +9,24 @@ use tokio::time::{Instant, sleep};
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Networks, device, gone};
+use super::{Networks, device, ignore_not_found};
 use crate::metadata::records::NicRecord;
 
-/// How long PrismNET may take to make a device. It takes some milliseconds.
-const DEVICE_WITHIN: Duration = Duration::from_secs(5);
-/// Between two looks at whether it is there: at first, and at most.
-const LOOK_EVERY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
+/// How long to wait for PrismNET to create a device. It normally takes a few milliseconds.
+const DEVICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The initial and maximum interval between checks for the device.
+const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
 
 impl Networks {
-    /// Plugs a port in at this machine, where a user may open it, and waits until its device is there. Returns what that is called.
+    /// Binds a port to a TAP device on this node that the UID `user` can open, waits for the device and
+    /// returns its name.
     ///
-    /// # Errors
-    /// `FAILED_PRECONDITION` if it is plugged in somewhere else: whoever is there may need it.
+    /// Fails with `FAILED_PRECONDITION` if the port is bound elsewhere, where it may still be in use.
     pub(crate) async fn plug(
         &self,
         project: &str,
         nic: &NicRecord,
-        machine: &str,
+        node: &str,
         user: u32,
     ) -> Result<String, Status> {
         let name = device::name(nic.port, user);
@@ -34,45 +34,52 @@ impl Networks {
         let request = PlugPortRequest {
             project: project.to_owned(),
             port: nic.port.to_string(),
-            binding: Some(Binding { machine: machine.to_owned(), place }),
+            binding: Some(Binding { machine: node.to_owned(), place }),
         };
-        self.answer(self.ports().plug_port(request).await)?;
-        self.until_up(project, nic.port, (machine, &name)).await?;
+        self.map_response(self.ports().plug_port(request).await)?;
+        self.wait_until_up(project, nic.port, (node, &name)).await?;
         Ok(name)
     }
 
-    /// Takes a port out of wherever it is. One that is gone is fine.
+    /// Unbinds a port from whichever node it is on. Succeeds if the port no longer exists.
     pub(crate) async fn unplug(&self, project: &str, port: Uuid) -> Result<(), Status> {
         let request = UnplugPortRequest { project: project.to_owned(), port: port.to_string() };
-        gone(self.answer(self.ports().unplug_port(request).await).map(drop))
+        ignore_not_found(self.map_response(self.ports().unplug_port(request).await).map(drop))
     }
 
-    async fn until_up(&self, project: &str, port: Uuid, (machine, name): (&str, &str)) -> Result<(), Status> {
-        let (until, mut pause) = (Instant::now() + DEVICE_WITHIN, LOOK_EVERY.0);
-        while Instant::now() < until {
+    async fn wait_until_up(
+        &self,
+        project: &str,
+        port: Uuid,
+        (node, name): (&str, &str),
+    ) -> Result<(), Status> {
+        let deadline = Instant::now() + DEVICE_TIMEOUT;
+        let mut interval = POLL_INTERVAL_RANGE.0;
+        while Instant::now() < deadline {
             let is_up = device::is_up(name);
             if is_up.map_err(|error| Status::internal(format!("cannot inspect device {name}: {error}")))? {
                 return Ok(());
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(LOOK_EVERY.1);
+            sleep(interval).await;
+            interval = (interval * 2).min(POLL_INTERVAL_RANGE.1);
         }
         Err(Status::unavailable(format!(
-            "port {port} does not work at node {machine}: {}",
-            self.why(project, port, machine).await
+            "port {port} does not work at node {node}: {}",
+            self.diagnose_port(project, port, node).await
         )))
     }
 
-    /// Why a port does not work at a machine.
-    async fn why(&self, project: &str, port: Uuid, machine: &str) -> String {
+    /// Returns PrismNET's explanation of why a port does not work on a node.
+    async fn diagnose_port(&self, project: &str, port: Uuid, node: &str) -> String {
         let request = GetPortStatusRequest { project: project.to_owned(), port: port.to_string() };
-        let told = match self.answer(self.ports().get_port_status(request).await) {
-            Ok(told) => told,
+        let port_status = match self.map_response(self.ports().get_port_status(request).await) {
+            Ok(port_status) => port_status,
             Err(status) => return status.message().to_owned(),
         };
-        let here = told.findings.into_iter().find(|found| found.machines.iter().any(|name| name == machine));
-        match here.filter(|found| !found.is_well) {
-            Some(found) => found.message,
+        let local_finding =
+            port_status.findings.into_iter().find(|finding| finding.machines.iter().any(|name| name == node));
+        match local_finding.filter(|finding| !finding.is_well) {
+            Some(finding) => finding.message,
             None => "PrismNET has not made its device here; is its process the one of this node?".to_owned(),
         }
     }

@@ -1,4 +1,4 @@
-//! Records for tests, and what a machine makes of them.
+//! Example records for tests, and a fixture that builds plans from them.
 
 use std::collections::BTreeSet;
 
@@ -12,39 +12,39 @@ use crate::metadata::{
     records::{DiskRecord, FirstBootRecord, Format, NicRecord, Power, SnapshotState, Stamp},
 };
 
-/// All records as a machine follows them, and its plan. It is `host-1`.
-pub(crate) struct Cloud {
-    pub(crate) wanted: DesiredState,
+/// The desired state as seen by node `host-1`, and that node's plan.
+pub(crate) struct PlanFixture {
+    pub(crate) desired: DesiredState,
     plan: Plan,
 }
 
-impl Cloud {
+impl PlanFixture {
     pub(crate) fn new() -> Self {
-        Self { wanted: DesiredState::default(), plan: Plan::new("host-1".to_owned()) }
+        Self { desired: DesiredState::default(), plan: Plan::new("host-1".to_owned()) }
     }
 
     pub(crate) fn put<E: Entity>(&mut self, kind: Kind, id: Uuid, record: &E) {
-        let version = self.wanted.version.next();
-        assert!(self.wanted.put(&keys::object(kind, "shop", id), &encode(record).unwrap()));
-        self.wanted.set_version(version);
+        let version = self.desired.version.next();
+        assert!(self.desired.put(&keys::object(kind, "shop", id), &encode(record).unwrap()));
+        self.desired.set_version(version);
     }
 
     pub(crate) fn remove(&mut self, kind: Kind, id: Uuid) {
-        assert!(self.wanted.remove(&keys::object(kind, "shop", id)));
+        assert!(self.desired.remove(&keys::object(kind, "shop", id)));
     }
 
-    /// The plan after all that has changed.
-    pub(crate) fn next(&mut self) -> &Plan {
-        self.plan = self.plan.next(&self.wanted);
+    /// Rebuilds the plan from the current records.
+    pub(crate) fn next_plan(&mut self) -> &Plan {
+        self.plan = self.plan.next(&self.desired);
         &self.plan
     }
 
     pub(crate) fn instance(&mut self, id: Uuid) -> Arc<Instance> {
-        Arc::clone(&self.next().instances[&id])
+        Arc::clone(&self.next_plan().instances[&id])
     }
 }
 
-/// An instance that is to run at `host-1`, with these volumes and ports.
+/// Returns an instance that should run on `host-1` with the given volumes and ports.
 pub(crate) fn instance(volumes: &[Uuid], ports: &[Uuid]) -> InstanceRecord {
     let disk = |volume: &Uuid| DiskRecord { volume: *volume, ends_with_instance: true };
     InstanceRecord {
@@ -96,7 +96,7 @@ pub(crate) fn nic(port: Uuid) -> NicRecord {
     }
 }
 
-/// A volume of 1 GiB whose data is at `host-1`.
+/// Returns a 1 GiB volume stored on `host-1`.
 pub(crate) fn volume() -> VolumeRecord {
     VolumeRecord {
         backup: None,
@@ -129,7 +129,7 @@ pub(crate) fn snapshot(instance: Uuid, volumes: &[Uuid], state: SnapshotState) -
     }
 }
 
-/// An image, as it is written down.
+/// Returns an image record, decoded from its stored JSON form.
 pub(crate) fn image(format: Format) -> ImageRecord {
     let stamp = json!({"created_unix_ms": 0, "updated_unix_ms": 0, "updated_by": "ada"});
     let record = json!({

@@ -1,4 +1,4 @@
-//! Step failures and retry backoff. Pure.
+//! Step failures and retry backoff. This module does no I/O.
 
 use std::time::{Duration, Instant};
 
@@ -8,112 +8,113 @@ use tonic::{Code, Status};
 
 use crate::{editor::EditError, hypervisor::HypervisorError, images::ImageError, volumes::VolumeError};
 
-/// Before the second attempt, and at most between two.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
-/// Somebody may wait for what does not work for so long. It is tried on, but told as failed.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(300);
+/// The initial and maximum delay between attempts.
+const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(30));
+/// After this long, a transient failure is reported as failed so that clients stop waiting. Retries continue.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Why a step was not done, in words for an operator.
+/// A step's failure, with a message for the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
-    pub(super) why: String,
-    /// It does not help to try again.
-    pub(super) is_lasting: bool,
+    pub(super) reason: String,
+    /// Whether retrying is pointless.
+    pub(super) is_permanent: bool,
 }
 
-/// What has gone wrong with the same wish.
+/// Tracks consecutive failures to reach the same desired state.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
     last: Option<Failure>,
     since: Option<Instant>,
-    pause: Duration,
+    delay: Duration,
 }
 
 impl Failure {
-    pub(super) fn lasting(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_lasting: true }
+    pub(super) fn permanent(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_permanent: true }
     }
 
-    pub(super) fn passing(why: impl Into<String>) -> Self {
-        Self { why: why.into(), is_lasting: false }
+    pub(super) fn transient(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_permanent: false }
     }
 }
 
 impl Backoff {
-    /// Something else is wanted, or all is well.
-    pub(super) fn clear(&mut self) {
+    /// Resets the backoff after a success or a change of the desired state.
+    pub(super) fn reset(&mut self) {
         *self = Self::default();
     }
 
-    /// Some steps were not done, at the same time. What may pass is tried again, whatever else does not.
-    pub(super) fn note(&mut self, failures: Vec<Failure>, now: Instant) {
+    /// Records the failures of one batch of concurrent steps. A transient failure takes precedence over
+    /// permanent ones, so that it is retried.
+    pub(super) fn record_failures(&mut self, failures: Vec<Failure>, now: Instant) {
         self.since.get_or_insert(now);
-        self.pause = (self.pause * 2).clamp(PAUSE.0, PAUSE.1);
-        self.last = failures.into_iter().min_by_key(|failure| failure.is_lasting);
+        self.delay = (self.delay * 2).clamp(RETRY_DELAY_RANGE.0, RETRY_DELAY_RANGE.1);
+        self.last = failures.into_iter().min_by_key(|failure| failure.is_permanent);
     }
 
     pub(super) fn last(&self) -> Option<&Failure> {
         self.last.as_ref()
     }
 
-    /// When to try again; `None`: when something else is wanted.
-    pub(super) fn pause(&self) -> Option<Duration> {
-        let is_lasting = self.last.as_ref().is_some_and(|failure| failure.is_lasting);
-        (!is_lasting).then_some(self.pause)
+    /// Returns the delay before the next attempt, or `None` to wait until the desired state changes.
+    pub(super) fn retry_delay(&self) -> Option<Duration> {
+        let is_permanent = self.last.as_ref().is_some_and(|failure| failure.is_permanent);
+        (!is_permanent).then_some(self.delay)
     }
 
-    /// Whether nobody should wait for it any more.
-    pub(super) fn is_given_up(&self, now: Instant) -> bool {
-        let tried_for = self.since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
-        self.pause().is_none() || tried_for >= GIVEN_UP_AFTER
+    /// Returns whether the failure is permanent or has lasted so long that clients should stop waiting.
+    pub(super) fn should_report_failure(&self, now: Instant) -> bool {
+        let elapsed = self.since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        self.retry_delay().is_none() || elapsed >= FAILURE_TIMEOUT
     }
 }
 
 impl From<HypervisorError> for Failure {
-    fn from(problem: HypervisorError) -> Self {
-        Self { why: chain(&problem).to_string(), is_lasting: problem.is_lasting() }
+    fn from(error: HypervisorError) -> Self {
+        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
     }
 }
 
 impl From<ImageError> for Failure {
     fn from(error: ImageError) -> Self {
-        Self { why: chain(&error).to_string(), is_lasting: error.is_lasting() }
+        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
     }
 }
 
 impl From<VolumeError> for Failure {
     fn from(error: VolumeError) -> Self {
-        Self { why: chain(&error).to_string(), is_lasting: error.is_lasting() }
+        Self { reason: chain(&error).to_string(), is_permanent: error.is_permanent() }
     }
 }
 
-/// What PrismNET says.
+/// Classifies a gRPC error, such as one from PrismNET.
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        let is_passing = matches!(
+        let is_transient = matches!(
             status.code(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted | Code::Internal | Code::Unknown
         );
-        Self { why: status.message().to_owned(), is_lasting: !is_passing }
+        Self { reason: status.message().to_owned(), is_permanent: !is_transient }
     }
 }
 
-/// Whoever was first has changed what is wanted, which is known in a moment.
+/// Always transient: a concurrent writer has changed the desired state, which this node will see shortly.
 impl From<EditError> for Failure {
     fn from(error: EditError) -> Self {
-        Self::passing(chain(&error).to_string())
+        Self::transient(chain(&error).to_string())
     }
 }
 
 impl From<StoreError> for Failure {
     fn from(error: StoreError) -> Self {
-        Self::passing(chain(&error).to_string())
+        Self::transient(chain(&error).to_string())
     }
 }
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        Self::passing(error.to_string())
+        Self::transient(error.to_string())
     }
 }
 
@@ -122,30 +123,36 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_pass_is_tried_again_after_growing_pauses_and_told_as_failed_in_the_end() {
-        let (mut backoff, begin) = (Backoff::default(), Instant::now());
-        let mut now = begin;
-        let mut pauses = Vec::new();
-        while !backoff.is_given_up(now) {
-            backoff.note(vec![Failure::passing("no answer")], now);
-            let pause = backoff.pause().unwrap();
-            pauses.push(pause);
-            now += pause;
+    fn transient_failure_backs_off_and_is_eventually_reported() {
+        let mut backoff = Backoff::default();
+        let start = Instant::now();
+        let mut now = start;
+        let mut delays = Vec::new();
+        while !backoff.should_report_failure(now) {
+            backoff.record_failures(vec![Failure::transient("no answer")], now);
+            let delay = backoff.retry_delay().unwrap();
+            delays.push(delay);
+            now += delay;
         }
-        assert!(pauses.is_sorted() && pauses[0] == PAUSE.0 && *pauses.last().unwrap() == PAUSE.1);
-        assert!((15..25).contains(&pauses.len()), "{}", pauses.len());
-        backoff.clear();
-        assert!(!backoff.is_given_up(now) && backoff.last().is_none());
+        assert!(
+            delays.is_sorted()
+                && delays[0] == RETRY_DELAY_RANGE.0
+                && *delays.last().unwrap() == RETRY_DELAY_RANGE.1
+        );
+        assert!((15..25).contains(&delays.len()), "{}", delays.len());
+        backoff.reset();
+        assert!(!backoff.should_report_failure(now) && backoff.last().is_none());
     }
 
     #[test]
-    fn what_cannot_work_is_not_tried_again_unless_something_else_may() {
-        let (mut backoff, now) = (Backoff::default(), Instant::now());
-        let lasting = || Failure::lasting("there is no such image");
-        backoff.note(vec![lasting()], now);
-        assert_eq!((backoff.pause(), backoff.is_given_up(now)), (None, true));
-        backoff.note(vec![lasting(), Failure::passing("no answer")], now);
-        assert!(backoff.pause().is_some() && !backoff.is_given_up(now));
-        assert_eq!(backoff.last().unwrap().why, "no answer");
+    fn permanent_failure_is_retried_only_with_a_transient_one() {
+        let mut backoff = Backoff::default();
+        let now = Instant::now();
+        let permanent = || Failure::permanent("there is no such image");
+        backoff.record_failures(vec![permanent()], now);
+        assert_eq!((backoff.retry_delay(), backoff.should_report_failure(now)), (None, true));
+        backoff.record_failures(vec![permanent(), Failure::transient("no answer")], now);
+        assert!(backoff.retry_delay().is_some() && !backoff.should_report_failure(now));
+        assert_eq!(backoff.last().unwrap().reason, "no answer");
     }
 }

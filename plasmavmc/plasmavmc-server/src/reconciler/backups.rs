@@ -1,4 +1,4 @@
-//! Backs up the instances of this node, on demand and by their schedules.
+//! Backs up this node's instances, on demand and on schedule.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use super::Reconciler;
 use crate::{
     backups::{FORMAT, Lock, Manifest, ManifestDisk, Repository, Uploader},
     copies::hex,
-    editor::{EditError, NoteBackup},
+    editor::{EditError, RecordBackupAttempt},
     metadata::{backups::BackupSchedule, records::DiskRecord},
     plan::Instance,
     progress::Progress,
@@ -22,15 +22,16 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A failed backup is tried again so soon, if its schedule is slower.
+/// A failed backup is retried after this many seconds, unless its schedule's interval is shorter.
 const RETRY_S: u32 = 600;
-/// Of one project at one target.
+/// Maximum number of backups per project and target.
 const BACKUPS_MAX: usize = 10_000;
-/// Concurrent scheduled backups of a node, each of a different project.
+/// Maximum number of concurrent scheduled backups on a node. Each belongs to a different project.
 const SCHEDULED_MAX: usize = 4;
 
 impl Reconciler {
-    /// Makes a backup, and returns its id. With `keep`, it is a scheduled one, and only so many of these stay.
+    /// Creates a backup and returns its ID. If `keep` is set, the backup counts as scheduled, and only the
+    /// newest `keep` scheduled backups are retained.
     pub(crate) async fn back_up(
         &self,
         (project, instance): (&str, Uuid),
@@ -38,14 +39,14 @@ impl Reconciler {
         keep: Option<u32>,
         progress: Progress<'_>,
     ) -> Result<Uuid, Status> {
-        let repository = self.tools.backups.open(target).await?;
+        let repository = self.services.backups.open(target).await?;
         if repository.manifest_keys(&format!("{project}/")).await?.len() >= BACKUPS_MAX {
             return Err(Status::resource_exhausted(format!(
                 "the project has {BACKUPS_MAX} backups at this target; delete some"
             )));
         }
         let write = Box::pin(self.write_backup(&repository, (project, instance), keep.is_some(), progress));
-        let result = repository.locked(instance, Lock::Backup, write).await;
+        let result = repository.with_lock(instance, Lock::Backup, write).await;
         // Chunks without a manifest count against the quota, and users cannot delete them.
         if result.as_ref().is_err_and(|status| status.code() == Code::ResourceExhausted)
             && let Err(error) = Box::pin(repository.prune_unfinished(project)).await
@@ -65,8 +66,8 @@ impl Reconciler {
             }
             repository.prune(project, instance).await
         };
-        let cleaned = clean_up.await;
-        cleaned.map_err(|status| {
+        let cleanup_result = clean_up.await;
+        cleanup_result.map_err(|status| {
             Status::new(
                 status.code(),
                 format!("backup {id} is complete, but older data stays: {}", status.message()),
@@ -82,28 +83,28 @@ impl Reconciler {
         is_scheduled: bool,
         progress: Progress<'_>,
     ) -> Result<Uuid, Status> {
-        let (snapshot, created_unix_ms) = (self.take_snapshot(project, instance).await?, unix_ms());
-        let (record, volumes) = (snapshot.instance.record(), &self.tools.volumes);
-        let mut opened = Vec::new();
+        let snapshot = self.take_snapshot(project, instance).await?;
+        let created_unix_ms = unix_ms();
+        let record = snapshot.instance.record();
+        let volumes = &self.services.volumes;
+        let mut sources = Vec::new();
         for disk in &record.disks {
-            opened.push((
-                *disk,
-                volumes.read(disk.volume, Some(snapshot.id)).await?,
-                volumes.tpm_state(disk.volume)?,
-            ));
+            let content = volumes.read(disk.volume, Some(snapshot.id)).await?;
+            let tpm = volumes.tpm_state(disk.volume)?;
+            sources.push((*disk, content, tpm));
         }
-        let total = opened.iter().map(|(_, content, _)| content.size_bytes).sum();
-        let quotas = self.tools.editor.held(project).await.map_err(EditError::from)?;
-        let (_, limit_mib) = quotas.of(Quota::BackupMib);
+        let total = sources.iter().map(|(_, content, _)| content.size_bytes).sum();
+        let quotas = self.services.editor.quota_usage(project).await.map_err(EditError::from)?;
+        let (_, limit_mib) = quotas.usage_and_limit(Quota::BackupMib);
         let uploader = Uploader::new(repository, project, instance, limit_mib).await?;
         let mut disks = Vec::new();
-        let mut done = 0;
-        for (DiskRecord { volume, ends_with_instance }, content, tpm) in opened {
+        let mut done_bytes = 0;
+        for (DiskRecord { volume, ends_with_instance }, content, tpm) in sources {
             let size_bytes = content.size_bytes;
-            let pages = uploader.put_disk(content, &|offset, _| progress(done + offset, total)).await?;
+            let pages = uploader.put_disk(content, &|offset, _| progress(done_bytes + offset, total)).await?;
             let tpm_state = if tpm.is_empty() { None } else { Some(hex(&uploader.put(tpm).await?)) };
             disks.push(ManifestDisk { volume, ends_with_instance, size_bytes, pages, tpm_state });
-            done += size_bytes;
+            done_bytes += size_bytes;
         }
         self.release_snapshot(&snapshot).await?;
         let manifest = Manifest {
@@ -123,7 +124,7 @@ impl Reconciler {
         repository.put_manifest(&manifest).await.map(|()| manifest.id)
     }
 
-    /// Makes the backups that are due, one per project at a time, for as long as it is polled.
+    /// Runs due backups, one per project at a time, until cancelled.
     pub(super) async fn run_schedules(&self) {
         let mut backups = JoinSet::<String>::new();
         let mut busy_projects = BTreeSet::new();
@@ -133,8 +134,11 @@ impl Reconciler {
                 busy_projects.remove(&project);
             }
             let plan = self.plan();
-            let mut queue: Vec<_> =
-                plan.instances.values().filter_map(|instance| Some((due(instance)?, instance))).collect();
+            let mut queue: Vec<_> = plan
+                .instances
+                .values()
+                .filter_map(|instance| Some((next_backup(instance)?, instance)))
+                .collect();
             queue.sort_by_key(|((due_unix_ms, _), _)| *due_unix_ms);
             for ((due_unix_ms, schedule), instance) in queue {
                 if due_unix_ms > unix_ms() || backups.len() >= SCHEDULED_MAX {
@@ -147,7 +151,7 @@ impl Reconciler {
         }
     }
 
-    /// Makes one scheduled backup and records the outcome. Returns the instance's project.
+    /// Runs one scheduled backup and records the outcome. Returns the instance's project.
     async fn run_schedule(self, instance: Arc<Instance>, schedule: BackupSchedule) -> String {
         let project = instance.project();
         let id = instance.id;
@@ -157,16 +161,19 @@ impl Reconciler {
             .err()
             .map(|status| status.message().to_owned())
             .inspect(|why| tracing::warn!(instance = %id, why, "a scheduled backup has failed"));
-        let note = NoteBackup { id, began_unix_ms, error: error.unwrap_or_default() };
-        if let Ok(((), version)) = self.tools.editor.edit(project, &self.tools.author, &note).await {
-            drop(timeout(POLL_INTERVAL, self.plans.clone().wait_for(|plan| plan.version >= version)).await);
+        let change =
+            RecordBackupAttempt { id, started_unix_ms: began_unix_ms, error: error.unwrap_or_default() };
+        if let Ok(((), version)) = self.services.editor.edit(project, &self.services.author, &change).await {
+            let mut plans = self.plans.clone();
+            let plan_updated = plans.wait_for(|plan| plan.version >= version);
+            drop(timeout(POLL_INTERVAL, plan_updated).await);
         }
         project.to_owned()
     }
 }
 
-/// When the next backup of an instance is due.
-fn due(instance: &Instance) -> Option<(u64, &BackupSchedule)> {
+/// Returns the time at which an instance's next backup is due, and its schedule.
+fn next_backup(instance: &Instance) -> Option<(u64, &BackupSchedule)> {
     let record = instance.record();
     let schedule =
         record.backup_schedule.as_ref().filter(|_| record.destination.is_none() && !record.is_going)?;

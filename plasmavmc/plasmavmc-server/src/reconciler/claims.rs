@@ -10,13 +10,13 @@ use uuid::Uuid;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Claims(Arc<Mutex<BTreeSet<Uuid>>>);
 
-/// Ends when it is dropped.
+/// An exclusive claim, released on drop.
 #[derive(Debug)]
 pub(super) struct Claim(Claims, Uuid);
 
 impl Claims {
-    /// `None`: somebody has it.
-    pub(super) fn take(&self, id: Uuid) -> Option<Claim> {
+    /// Claims `id`, or returns `None` if it is already claimed.
+    pub(super) fn try_claim(&self, id: Uuid) -> Option<Claim> {
         let is_free = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
         is_free.then(|| Claim(self.clone(), id))
     }

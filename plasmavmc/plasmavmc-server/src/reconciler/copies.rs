@@ -1,7 +1,7 @@
-//! Plans the steps for an instance's disk replicas. Pure.
+//! Plans the steps for an instance's disk replicas. This module does no I/O.
 //!
-//! Before a guest writes anything, either its copies get that too, or everybody knows that they do not count any more. Whatever else is done for them
-//! is done beside, and keeps the instance from nothing.
+//! Before a guest writes to a disk, the replica must either receive the write too or be recorded as out of
+//! sync. All other replication work runs in the background and never blocks the instance.
 
 use std::{
     collections::BTreeMap,
@@ -13,136 +13,146 @@ use uuid::Uuid;
 use super::{run::Run, steps::Step};
 use crate::{hypervisor::MirrorState, plan::Instance};
 
-/// After a copy could not be filled, or has failed.
-const AGAIN_AFTER: Duration = Duration::from_secs(30);
+/// Delay before retrying after a replica has failed or could not be synchronized.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// What is known of the copies of an instance's disks.
+/// The observed state of an instance's disk replicas.
 #[derive(Debug, Default)]
-pub(super) struct Copies {
-    /// As the guest's process has them.
-    pub(super) pairs: BTreeMap<Uuid, MirrorState>,
-    /// They may be otherwise by now: something was not done, or not all of it.
-    is_unsure: bool,
-    /// At which machines they are, as far as this process has begun with them.
-    machines: BTreeMap<Uuid, String>,
-    /// Whether they count, as was said last. The records know that in a moment.
-    counted: BTreeMap<Uuid, bool>,
-    /// Why there is none, and when that was.
-    failed: Option<(String, Instant)>,
+pub(super) struct ReplicationState {
+    /// The mirror state of each disk, as reported by QEMU.
+    pub(super) mirrors: BTreeMap<Uuid, MirrorState>,
+    /// Whether the mirror states may be out of date because a step failed or completed only partly.
+    is_stale: bool,
+    /// The node of each replica that this process set up.
+    nodes: BTreeMap<Uuid, String>,
+    /// The in-sync status last committed for each replica, which the cached records may not show yet.
+    in_sync: BTreeMap<Uuid, bool>,
+    /// The reason and time of the last failure to create a replica.
+    last_failure: Option<(String, Instant)>,
 }
 
-impl Copies {
-    /// How the copy of a disk is doing. One that is at another machine than it should be is of no use.
-    pub(super) fn pair(&self, instance: &Instance, disk: Uuid) -> MirrorState {
-        let pair = self.pairs.get(&disk).copied().unwrap_or(MirrorState::Alone);
-        let twin = instance.volumes.get(&disk).and_then(|volume| volume.twin.as_ref());
-        let is_right = match self.machines.get(&disk) {
-            Some(machine) => Some(machine) == twin,
-            // Another process has begun with it. If it counts, it is where the records say.
-            None => self.counts(instance, disk),
+impl ReplicationState {
+    /// Returns a disk's mirror state. A mirror to the wrong node counts as failed.
+    pub(super) fn mirror_state(&self, instance: &Instance, disk: Uuid) -> MirrorState {
+        let mirror = self.mirrors.get(&disk).copied().unwrap_or(MirrorState::Unmirrored);
+        let replica_node = instance.volumes.get(&disk).and_then(|volume| volume.twin.as_ref());
+        let is_on_expected_node = match self.nodes.get(&disk) {
+            Some(node) => Some(node) == replica_node,
+            // An earlier process set up the mirror. If it is in sync, it is on the recorded node.
+            None => self.is_in_sync(instance, disk),
         };
-        if pair == MirrorState::Alone || is_right { pair } else { MirrorState::Failed }
+        if mirror == MirrorState::Unmirrored || is_on_expected_node { mirror } else { MirrorState::Failed }
     }
 
-    /// Whether a copy would do in place of the disk if this machine were lost.
-    pub(super) fn counts(&self, instance: &Instance, disk: Uuid) -> bool {
-        let is_said = || instance.volumes.get(&disk).is_some_and(|volume| !volume.copies.is_empty());
-        self.counted.get(&disk).copied().unwrap_or_else(is_said)
+    /// Returns whether the disk's replica is recorded as in sync, so that it could replace the disk if this
+    /// node failed.
+    pub(super) fn is_in_sync(&self, instance: &Instance, disk: Uuid) -> bool {
+        let is_recorded = || instance.volumes.get(&disk).is_some_and(|volume| !volume.copies.is_empty());
+        self.in_sync.get(&disk).copied().unwrap_or_else(is_recorded)
     }
 
-    /// Whether somebody has to look how they are doing.
-    pub(super) fn are_changing(&self) -> bool {
-        self.is_unsure
-            || self.pairs.values().any(|pair| !matches!(pair, MirrorState::Alone | MirrorState::Joined))
+    /// Returns whether the mirror states are stale or still changing.
+    pub(super) fn needs_polling(&self) -> bool {
+        self.is_stale
+            || self
+                .mirrors
+                .values()
+                .any(|mirror| !matches!(mirror, MirrorState::Unmirrored | MirrorState::Active))
     }
 
-    /// Somebody has looked.
-    pub(super) fn see(&mut self, pairs: BTreeMap<Uuid, MirrorState>) {
-        (self.pairs, self.is_unsure) = (pairs, false);
+    /// Stores freshly queried mirror states.
+    pub(super) fn set_mirrors(&mut self, mirrors: BTreeMap<Uuid, MirrorState>) {
+        self.mirrors = mirrors;
+        self.is_stale = false;
     }
 
-    pub(super) fn doubt(&mut self) {
-        self.is_unsure = true;
+    pub(super) fn mark_stale(&mut self) {
+        self.is_stale = true;
     }
 
-    /// How far the slowest copy is that is being filled.
+    /// Returns the progress of the slowest replica that is being synchronized.
     pub(super) fn percent(&self) -> u8 {
-        self.pairs
+        self.mirrors
             .values()
-            .filter_map(|pair| if let MirrorState::Filling(done) = pair { Some(*done) } else { None })
+            .filter_map(
+                |mirror| if let MirrorState::Syncing(percent) = mirror { Some(*percent) } else { None },
+            )
             .min()
             .unwrap_or(0)
     }
 
-    pub(super) fn is_filling(&self) -> bool {
-        self.pairs.values().any(|pair| matches!(pair, MirrorState::Filling(_)))
+    pub(super) fn is_syncing(&self) -> bool {
+        self.mirrors.values().any(|mirror| matches!(mirror, MirrorState::Syncing(_)))
     }
 
-    /// How a copy is doing by now, whether it counts, and at which machine it is.
-    pub(super) fn take(
+    /// Records the result of a replication step: the replica's in-sync status and node, and all mirror
+    /// states.
+    pub(super) fn update_replica(
         &mut self,
         disk: Uuid,
-        (counts, machine): (bool, Option<String>),
-        pairs: BTreeMap<Uuid, MirrorState>,
+        (is_in_sync, node): (bool, Option<String>),
+        mirrors: BTreeMap<Uuid, MirrorState>,
     ) {
-        self.counted.insert(disk, counts);
-        self.machines.remove(&disk);
-        self.machines.extend(machine.map(|machine| (disk, machine)));
-        self.see(pairs);
-        self.failed = None;
+        self.in_sync.insert(disk, is_in_sync);
+        self.nodes.remove(&disk);
+        self.nodes.extend(node.map(|node| (disk, node)));
+        self.set_mirrors(mirrors);
+        self.last_failure = None;
     }
 
-    /// The process of another guest has them.
-    pub(super) fn begin(&mut self, pairs: BTreeMap<Uuid, MirrorState>) {
-        self.see(pairs);
-        self.machines.clear();
+    /// Resets the mirror states for a new guest process.
+    pub(super) fn reset(&mut self, mirrors: BTreeMap<Uuid, MirrorState>) {
+        self.set_mirrors(mirrors);
+        self.nodes.clear();
     }
 
-    pub(super) fn fail(&mut self, why: String, now: Instant) {
-        self.failed = Some((why, now));
-        self.doubt();
+    pub(super) fn fail(&mut self, reason: String, now: Instant) {
+        self.last_failure = Some((reason, now));
+        self.mark_stale();
     }
 
-    /// The records are newer than what was said.
-    pub(super) fn renew(&mut self) {
-        self.counted.clear();
+    /// Drops the locally remembered in-sync statuses because newer records have arrived.
+    pub(super) fn on_records_changed(&mut self) {
+        self.in_sync.clear();
     }
 
-    /// What has to be done before the guest may go on.
-    pub(super) fn urgent(&self, instance: &Instance, run: &Run) -> Vec<Step> {
+    /// Returns the steps that must complete before the guest may continue.
+    pub(super) fn blocking_steps(&self, instance: &Instance, run: &Run) -> Vec<Step> {
         let disks = instance.record().disks.iter().map(|disk| disk.volume);
-        let step = |id: Uuid| match (self.pair(instance, id), self.counts(instance, id)) {
+        let step = |id: Uuid| match (self.mirror_state(instance, id), self.is_in_sync(instance, id)) {
             (MirrorState::Failed, _) => Some(Step::PartCopy(id)),
-            (MirrorState::Joined, _) | (_, false) => None,
-            // Both have been the same since the last guest has ended.
-            (MirrorState::Alone, true) if run.is_fresh => Some(Step::JoinCopy(id)),
+            (MirrorState::Active, _) | (_, false) => None,
+            // The disk and its replica have been identical since the previous guest exited.
+            (MirrorState::Unmirrored, true) if run.is_fresh => Some(Step::JoinCopy(id)),
             (_, true) => Some(Step::PartCopy(id)),
         };
         disks.filter(|id| run.disks.contains(id)).filter_map(step).collect()
     }
 
-    /// What can be done while the guest runs.
-    pub(super) fn beside(&self, instance: &Instance, run: &Run, now: Instant) -> Option<Step> {
-        if !instance.record().recovers || self.is_filling() {
+    /// Returns the next step that can run while the guest is running.
+    pub(super) fn background_step(&self, instance: &Instance, run: &Run, now: Instant) -> Option<Step> {
+        if !instance.record().recovers || self.is_syncing() {
             return None;
         }
-        let is_time = self.failed.as_ref().is_none_or(|(_, at)| now >= *at + AGAIN_AFTER);
+        let is_retry_due =
+            self.last_failure.as_ref().is_none_or(|(_, failed_at)| now >= *failed_at + RETRY_DELAY);
         let mut disks = instance.record().disks.iter().map(|disk| disk.volume);
-        disks.find_map(|id| match (self.pair(instance, id), self.counts(instance, id)) {
-            _ if !is_time || !run.disks.contains(&id) => None,
-            (MirrorState::Filled, _) | (MirrorState::Joined, false) => Some(Step::CountCopy(id)),
-            (MirrorState::Alone, false) => Some(Step::FillCopy(id)),
+        disks.find_map(|id| match (self.mirror_state(instance, id), self.is_in_sync(instance, id)) {
+            _ if !is_retry_due || !run.disks.contains(&id) => None,
+            (MirrorState::Synced, _) | (MirrorState::Active, false) => Some(Step::CountCopy(id)),
+            (MirrorState::Unmirrored, false) => Some(Step::FillCopy(id)),
             _ => None,
         })
     }
 
-    /// Why the instance would not be started elsewhere if this machine were lost; empty: it would.
-    pub(super) fn reason(&self, instance: &Instance) -> String {
+    /// Explains why the instance could not fail over if this node were lost. Empty if it could, or if
+    /// recovery is disabled.
+    pub(super) fn failover_warning(&self, instance: &Instance) -> String {
         let record = instance.record();
-        let is_safe = record.disks.iter().all(|disk| self.counts(instance, disk.volume));
-        match &self.failed {
-            _ if !record.recovers || is_safe => String::new(),
-            Some((why, _)) => format!("no other node could start it, as its disks have no copy: {why}"),
+        let is_replicated = record.disks.iter().all(|disk| self.is_in_sync(instance, disk.volume));
+        match &self.last_failure {
+            _ if !record.recovers || is_replicated => String::new(),
+            Some((reason, _)) => format!("no other node could start it, as its disks have no copy: {reason}"),
             None => "its disks are being copied to another node, which could start it then".to_owned(),
         }
     }
@@ -154,26 +164,28 @@ mod tests {
     use crate::{
         hypervisor::{Boot, GuestSpec},
         metadata::keys::Kind,
-        plan::examples::{self, Cloud},
+        plan::examples::{self, PlanFixture},
     };
 
     const DISK: Uuid = Uuid::from_u128(1);
 
-    /// An instance that recovers, whose disk has a copy that counts or not.
-    fn instance(counts: bool) -> std::sync::Arc<Instance> {
-        let (mut cloud, id) = (Cloud::new(), Uuid::now_v7());
+    /// Returns a recoverable instance whose disk has a replica with the given in-sync status.
+    fn instance(is_in_sync: bool) -> std::sync::Arc<Instance> {
+        let mut fixture = PlanFixture::new();
+        let id = Uuid::now_v7();
         let mut record = examples::instance(&[DISK], &[]);
-        (record.recovers, record.is_leased) = (true, true);
-        cloud.put(Kind::Instance, id, &record);
+        record.recovers = true;
+        record.is_leased = true;
+        fixture.put(Kind::Instance, id, &record);
         let mut volume = examples::volume();
         volume.twin = Some("host-2".to_owned());
-        volume.copies.extend(counts.then(|| "host-2".to_owned()));
-        cloud.put(Kind::Volume, DISK, &volume);
-        cloud.instance(id)
+        volume.copies.extend(is_in_sync.then(|| "host-2".to_owned()));
+        fixture.put(Kind::Volume, DISK, &volume);
+        fixture.instance(id)
     }
 
     fn run(is_fresh: bool, now: Instant) -> Run {
-        let order = GuestSpec {
+        let spec = GuestSpec {
             hardware: None,
             cdrom: None,
             migration: None,
@@ -192,49 +204,67 @@ mod tests {
             nics: Vec::new(),
             seed: None,
         };
-        Run { is_fresh, disks: [DISK].into(), ..Run::new(&order, true, now) }
+        Run { is_fresh, disks: [DISK].into(), ..Run::new(&spec, true, now) }
     }
 
     #[test]
-    fn nothing_is_written_that_a_copy_does_not_get_unless_everybody_knows() {
+    fn in_sync_replica_is_attached_or_dropped_before_guest_writes() {
         let now = Instant::now();
-        let [join, part] = [vec![Step::JoinCopy(DISK)], vec![Step::PartCopy(DISK)]];
-        for (pair, counts, is_fresh, expected) in [
-            (MirrorState::Alone, true, true, &join),
-            (MirrorState::Alone, true, false, &part),
-            (MirrorState::Alone, false, true, &vec![]),
-            (MirrorState::Filling(7), true, false, &part),
-            (MirrorState::Filled, false, false, &vec![]),
-            (MirrorState::Joined, true, false, &vec![]),
-            (MirrorState::Joined, false, false, &vec![]),
-            (MirrorState::Failed, true, false, &part),
-            (MirrorState::Failed, false, true, &part),
+        let attach = vec![Step::JoinCopy(DISK)];
+        let detach = vec![Step::PartCopy(DISK)];
+        for (mirror, is_in_sync, is_fresh, expected) in [
+            (MirrorState::Unmirrored, true, true, &attach),
+            (MirrorState::Unmirrored, true, false, &detach),
+            (MirrorState::Unmirrored, false, true, &vec![]),
+            (MirrorState::Syncing(7), true, false, &detach),
+            (MirrorState::Synced, false, false, &vec![]),
+            (MirrorState::Active, true, false, &vec![]),
+            (MirrorState::Active, false, false, &vec![]),
+            (MirrorState::Failed, true, false, &detach),
+            (MirrorState::Failed, false, true, &detach),
         ] {
-            let machines = [(DISK, "host-2".to_owned())].into();
-            let copies = Copies { pairs: [(DISK, pair)].into(), machines, ..Copies::default() };
-            assert_eq!(copies.urgent(&instance(counts), &run(is_fresh, now)), *expected, "{pair:?} {counts}");
+            let nodes = [(DISK, "host-2".to_owned())].into();
+            let replication =
+                ReplicationState { mirrors: [(DISK, mirror)].into(), nodes, ..ReplicationState::default() };
+            assert_eq!(
+                replication.blocking_steps(&instance(is_in_sync), &run(is_fresh, now)),
+                *expected,
+                "{mirror:?} {is_in_sync}"
+            );
         }
     }
 
     #[test]
-    fn disk_gets_a_copy_beside() {
-        let (now, instance, mut copies) = (Instant::now(), instance(false), Copies::default());
+    fn replica_is_created_in_the_background() {
+        let now = Instant::now();
+        let instance = instance(false);
+        let mut replication = ReplicationState::default();
         let run = run(false, now);
-        assert_eq!(copies.beside(&instance, &run, now), Some(Step::FillCopy(DISK)));
-        copies.fail("there is no other node".to_owned(), now);
-        assert_eq!(copies.beside(&instance, &run, now), None);
-        assert!(copies.reason(&instance).ends_with("there is no other node"));
-        assert_eq!(copies.beside(&instance, &run, now + AGAIN_AFTER), Some(Step::FillCopy(DISK)));
-        let at = |machine: &str| Some(machine.to_owned());
-        copies.take(DISK, (false, at("host-2")), [(DISK, MirrorState::Filling(1))].into());
-        assert_eq!(copies.beside(&instance, &run, now), None);
-        copies.pairs = [(DISK, MirrorState::Filled)].into();
-        assert_eq!(copies.beside(&instance, &run, now), Some(Step::CountCopy(DISK)));
-        copies.take(DISK, (true, at("host-2")), [(DISK, MirrorState::Joined)].into());
-        assert_eq!(copies.beside(&instance, &run, now), None);
-        assert_eq!((copies.urgent(&instance, &run), copies.reason(&instance)), (vec![], String::new()));
-        // Somebody wants it elsewhere.
-        copies.take(DISK, (false, at("host-9")), [(DISK, MirrorState::Joined)].into());
-        assert_eq!(copies.urgent(&instance, &run), [Step::PartCopy(DISK)]);
+        assert_eq!(replication.background_step(&instance, &run, now), Some(Step::FillCopy(DISK)));
+        replication.fail("there is no other node".to_owned(), now);
+        assert_eq!(replication.background_step(&instance, &run, now), None);
+        assert!(replication.failover_warning(&instance).ends_with("there is no other node"));
+        assert_eq!(
+            replication.background_step(&instance, &run, now + RETRY_DELAY),
+            Some(Step::FillCopy(DISK))
+        );
+        let on_node = |node: &str| Some(node.to_owned());
+        replication.update_replica(
+            DISK,
+            (false, on_node("host-2")),
+            [(DISK, MirrorState::Syncing(1))].into(),
+        );
+        assert_eq!(replication.background_step(&instance, &run, now), None);
+        replication.mirrors = [(DISK, MirrorState::Synced)].into();
+        assert_eq!(replication.background_step(&instance, &run, now), Some(Step::CountCopy(DISK)));
+        replication.update_replica(DISK, (true, on_node("host-2")), [(DISK, MirrorState::Active)].into());
+        assert_eq!(replication.background_step(&instance, &run, now), None);
+        assert_eq!(
+            (replication.blocking_steps(&instance, &run), replication.failover_warning(&instance)),
+            (vec![], String::new())
+        );
+        // The records place the replica on a different node.
+        replication.update_replica(DISK, (false, on_node("host-9")), [(DISK, MirrorState::Active)].into());
+        assert_eq!(replication.blocking_steps(&instance, &run), [Step::PartCopy(DISK)]);
     }
 }

@@ -1,6 +1,7 @@
 //! Failover.
 //!
-//! Watches the leases of other machines. When one is not written any more, its instances that recover are started elsewhere.
+//! Watches the leases of other nodes. When a node stops renewing its lease, its recoverable instances are
+//! restarted elsewhere.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -14,175 +15,183 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
-use super::{backoff::Failure, job::Tools};
+use super::{backoff::Failure, job::NodeServices};
 use crate::{
     editor::{EndLease, RecoverInstance, Recovery},
     hypervisor::since_boot,
-    leases::{Observations, WRITE_EVERY},
+    leases::{Observations, RENEW_INTERVAL},
     metadata::{
         keys,
         records::{LeaseRecord, ReservedRecord},
     },
 };
 
-/// Between two looks at who is silent.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between checks for leases that are no longer renewed.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Watches the leases of other machines.
+/// Watches other nodes' leases and takes over the expired ones.
 #[derive(Debug)]
 pub(super) struct FailoverController {
-    tools: Arc<Tools>,
-    sightings: Observations,
-    /// The leases of a list that is not complete.
+    services: Arc<NodeServices>,
+    observations: Observations,
+    /// The lease records received so far in a paginated listing.
     listing: Vec<Record>,
-    /// The machines whose leases this one has taken. Somebody looks after each.
-    taken: BTreeSet<String>,
-    rescues: JoinSet<String>,
+    /// The nodes whose leases this node has taken over. Each has a recovery task.
+    recovering_nodes: BTreeSet<String>,
+    recovery_tasks: JoinSet<String>,
 }
 
 impl FailoverController {
-    pub(super) fn new(tools: Arc<Tools>) -> Self {
-        let (sightings, listing, taken) = (Observations::default(), Vec::new(), BTreeSet::new());
-        Self { tools, sightings, listing, taken, rescues: JoinSet::new() }
+    pub(super) fn new(services: Arc<NodeServices>) -> Self {
+        let observations = Observations::default();
+        let listing = Vec::new();
+        let recovering_nodes = BTreeSet::new();
+        Self { services, observations, listing, recovering_nodes, recovery_tasks: JoinSet::new() }
     }
 
-    /// Goes on for as long as it is polled.
+    /// Runs until cancelled.
     pub(super) async fn run(mut self) {
-        let mut follow = Follow::new(Arc::new(self.tools.editor.store().clone()), keys::LEASES);
-        let mut ticks = interval(LOOK_EVERY);
+        let mut follow = Follow::new(Arc::new(self.services.editor.store().clone()), keys::LEASES);
+        let mut ticks = interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                update = follow.next() => self.take(update),
-                _ = ticks.tick() => self.look().await,
-                Some(Ok(machine)) = self.rescues.join_next() => {
-                    self.taken.remove(&machine);
+                update = follow.next() => self.handle_update(update),
+                _ = ticks.tick() => self.poll_suspect_leases().await,
+                Some(Ok(node)) = self.recovery_tasks.join_next() => {
+                    self.recovering_nodes.remove(&node);
                 }
             }
         }
     }
 
-    fn take(&mut self, update: Update) {
-        // Without a clock, nobody is taken for silent.
+    fn handle_update(&mut self, update: Update) {
+        // Without a clock, no lease can be considered expired.
         let Ok(now) = since_boot() else { return };
         match update {
             Update::Page(Page { records, next, .. }) => {
                 self.listing.extend(records);
                 if next.is_none() {
-                    self.sightings = Observations::default();
+                    self.observations = Observations::default();
                     for Record { key, value, version } in mem::take(&mut self.listing) {
-                        self.see(&key, Some(&value), version, now);
+                        self.observe_lease(&key, Some(&value), version, now);
                     }
                 }
             }
             Update::Revision(Revision { version, events }) => {
                 for Event { key, value, .. } in events {
-                    self.see(&key, value.as_deref(), version, now);
+                    self.observe_lease(&key, value.as_deref(), version, now);
                 }
             }
-            Update::Lost(_why) => {
+            Update::Lost(_reason) => {
                 self.listing.clear();
-                self.sightings.begin_anew(now);
+                self.observations.reset_timers(now);
             }
         }
     }
 
-    /// A lease is so from now on; `None`: it is gone. One that only newer programs can read is left to them.
-    fn see(&mut self, key: &str, value: Option<&[u8]>, version: Version, now: Duration) {
-        let machine = key.rsplit('/').next().unwrap_or_default();
+    /// Handles a lease's new value, or its deletion if `value` is `None`. A lease that only a newer release
+    /// can decode is left to the nodes that run it.
+    fn observe_lease(&mut self, key: &str, value: Option<&[u8]>, version: Version, now: Duration) {
+        let node = key.rsplit('/').next().unwrap_or_default();
         let lease = value.and_then(|value| decode::<LeaseRecord>(key, value).ok());
-        let owner = lease.map(|lease| lease.owner).filter(|_| machine != self.tools.machine);
-        if owner.as_ref().is_some_and(|owner| *owner != self.tools.machine) {
-            self.sightings.see(machine, version, now);
+        let owner = lease.map(|lease| lease.owner).filter(|_| node != self.services.node);
+        if owner.as_ref().is_some_and(|owner| *owner != self.services.node) {
+            self.observations.observe(node, version, now);
             return;
         }
-        self.sightings.forget(machine);
-        if owner.is_some() && self.taken.insert(machine.to_owned()) {
-            self.rescues.spawn(rescue(Arc::clone(&self.tools), machine.to_owned(), version));
+        self.observations.forget(node);
+        if owner.is_some() && self.recovering_nodes.insert(node.to_owned()) {
+            self.recovery_tasks.spawn(recover_node(Arc::clone(&self.services), node.to_owned(), version));
         }
     }
 
-    /// Asks the store for the leases that were not written for some time, and takes those that it is time for.
-    async fn look(&mut self) {
+    /// Polls the store for leases that were not renewed recently, and takes over the expired ones.
+    async fn poll_suspect_leases(&mut self) {
         let Ok(now) = since_boot() else { return };
-        for machine in self.sightings.doubtful(now) {
-            let found = self.tools.lease_of(&machine).await.ok().map(|(version, _)| version);
-            if self.sightings.confirm(&machine, found, now)
-                && let Some(version) = found
-                // When that has worked, the store tells of it, and the rescue begins.
-                && let Err(error) = self.tools.take_lease(&machine, version).await
+        for node in self.observations.suspect_nodes(now) {
+            let polled_version = self.services.read_lease(&node).await.ok().map(|(version, _)| version);
+            if self.observations.confirm(&node, polled_version, now)
+                && let Some(version) = polled_version
+                // On success, the resulting watch event starts the recovery.
+                && let Err(error) = self.services.take_lease(&node, version).await
             {
-                tracing::debug!(machine, error = %chain(&error), "the lease of a silent machine is not taken yet");
+                tracing::debug!(machine = node, error = %chain(&error), "the lease of a silent machine is not taken yet");
             }
         }
     }
 }
 
-/// Has the instances of a lost machine started elsewhere, until nothing is left to do or the machine is back. Returns which one it was.
-async fn rescue(tools: Arc<Tools>, lost: String, mut version: Version) -> String {
-    tracing::warn!(machine = lost, "a node has failed; restarting its recoverable instances elsewhere");
-    let mut known = String::new();
+/// Restarts a failed node's instances elsewhere, until none is left or the node has returned. Returns the
+/// node's name.
+async fn recover_node(services: Arc<NodeServices>, failed_node: String, mut version: Version) -> String {
+    tracing::warn!(
+        machine = failed_node,
+        "a node has failed; restarting its recoverable instances elsewhere"
+    );
+    let mut last_reason = String::new();
     loop {
-        match tools.empty(&lost).await {
-            Ok(true) => return lost,
+        match services.evacuate(&failed_node).await {
+            Ok(true) => return failed_node,
             Ok(false) => {}
-            Err(Failure { why, .. }) if why == known => {}
-            Err(Failure { why, .. }) => {
+            Err(Failure { reason, .. }) if reason == last_reason => {}
+            Err(Failure { reason, .. }) => {
                 tracing::warn!(
-                    machine = lost,
-                    why,
+                    machine = failed_node,
+                    why = reason,
                     "an instance of a lost node is not started elsewhere yet"
                 );
-                known = why;
+                last_reason = reason;
             }
         }
-        sleep(WRITE_EVERY).await;
-        // Others would take the lease from a machine that does not write it.
-        version = match tools.take_lease(&lost, version).await {
+        sleep(RENEW_INTERVAL).await;
+        // Renew the lease, or other nodes would take it over in turn.
+        version = match services.take_lease(&failed_node, version).await {
             Ok(version) => version,
-            Err(_unknown) => match tools.lease_of(&lost).await {
-                Ok((version, Some(owner))) if owner == tools.machine => version,
-                Ok(_others) => return lost,
-                Err(_away) => version,
+            Err(_error) => match services.read_lease(&failed_node).await {
+                Ok((version, Some(owner))) if owner == services.node => version,
+                Ok(_other_owner) => return failed_node,
+                Err(_unavailable) => version,
             },
         };
     }
 }
 
-impl Tools {
-    /// The version of a machine's lease, and who has it.
-    async fn lease_of(&self, machine: &str) -> Result<(Version, Option<String>), StoreError> {
-        let found = photon_records::read::<LeaseRecord>(self.editor.store(), &keys::lease(machine)).await?;
-        Ok(found.map_or((Version::ABSENT, None), |(version, lease)| (version, Some(lease.owner))))
+impl NodeServices {
+    /// Returns the version and owner of a node's lease.
+    async fn read_lease(&self, node: &str) -> Result<(Version, Option<String>), StoreError> {
+        let stored = photon_records::read::<LeaseRecord>(self.editor.store(), &keys::lease(node)).await?;
+        Ok(stored.map_or((Version::ABSENT, None), |(version, lease)| (version, Some(lease.owner))))
     }
 
-    /// Takes the lease of another machine, or keeps it, if it is at this version still.
-    async fn take_lease(&self, machine: &str, version: Version) -> Result<Version, StoreError> {
-        let value = encode(&LeaseRecord::new(&self.machine))?;
-        self.editor.store().commit(Commit::put(&keys::lease(machine), value, version)).await
+    /// Takes over or renews another node's lease, if it is still at `version`.
+    async fn take_lease(&self, node: &str, version: Version) -> Result<Version, StoreError> {
+        let value = encode(&LeaseRecord::new(&self.node))?;
+        self.editor.store().commit(Commit::put(&keys::lease(node), value, version)).await
     }
 
-    /// Puts the instances of a lost machine elsewhere. Returns whether there is nothing more to do.
-    async fn empty(&self, lost: &str) -> Result<bool, Failure> {
-        let found =
-            photon_records::read::<ReservedRecord>(self.editor.store(), &keys::reserved(lost)).await?;
-        let ((reserved, record), mut failed) = (found.unwrap_or_default(), None);
+    /// Reassigns a failed node's instances. Returns whether the recovery is complete.
+    async fn evacuate(&self, failed_node: &str) -> Result<bool, Failure> {
+        let stored =
+            photon_records::read::<ReservedRecord>(self.editor.store(), &keys::reserved(failed_node)).await?;
+        let (reserved, record) = stored.unwrap_or_default();
+        let mut last_failure = None;
         for id in record.instances.keys().copied() {
-            let Some(project) = self.editor.home(id).await? else { continue };
-            let change = RecoverInstance { id, lost, owner: &self.machine };
+            let Some(project) = self.editor.owning_project(id).await? else { continue };
+            let change = RecoverInstance { id, lost_node: failed_node, owner: &self.node };
             match self.editor.edit(&project, &self.author, &change).await {
-                Ok((Recovery::At(machine), _)) => {
-                    tracing::info!(instance = %id, lost, machine, "an instance of a lost machine is started elsewhere");
+                Ok((Recovery::MovedTo(node), _)) => {
+                    tracing::info!(instance = %id, lost = failed_node, machine = node, "an instance of a lost machine is started elsewhere");
                 }
-                Ok((Recovery::Stays, _)) => {}
-                Ok((Recovery::NotOurs, _)) => return Ok(true),
-                Err(error) => failed = Some(Failure::from(error)),
+                Ok((Recovery::NotMoved, _)) => {}
+                Ok((Recovery::NotLeaseOwner, _)) => return Ok(true),
+                Err(error) => last_failure = Some(Failure::from(error)),
             }
         }
-        match failed {
+        match last_failure {
             Some(failure) => Err(failure),
             None => {
-                let change = EndLease { machine: lost, owner: &self.machine, reserved };
+                let change = EndLease { node: failed_node, owner: &self.node, reserved };
                 Ok(self.editor.edit("", &self.author, &change).await?.0)
             }
         }

@@ -1,4 +1,4 @@
-//! The guests of this machine, for those who want to look at one.
+//! A shared registry of this node's guests.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,8 @@ use uuid::Uuid;
 
 use crate::hypervisor::Guest;
 
-/// Guests by their ids, with those that have ended, until their instances are started again or gone. Clones are of the same.
+/// Guests by instance ID. An exited guest stays until its instance is restarted or removed. Clones share
+/// state.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Guests(Arc<Mutex<BTreeMap<Uuid, Guest>>>);
 
@@ -18,7 +19,6 @@ impl Guests {
         self.lock().get(&id).cloned()
     }
 
-    /// Those that there are now.
     pub(super) fn all(&self) -> Vec<Guest> {
         self.lock().values().cloned().collect()
     }
@@ -31,13 +31,13 @@ impl Guests {
         self.lock().remove(&id);
     }
 
-    /// Lets go of all of them, so that another process can take them.
+    /// Drops all handles, so that another process can adopt the guests.
     pub(super) fn clear(&self) {
         self.lock().clear();
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Uuid, Guest>> {
-        // Every change is whole.
+        // Ignore poisoning: no operation leaves the map half updated.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,8 @@
-//! Before its host shuts down, a node asks its guests to switch themselves off. Their records stay, so the next process starts them again.
+//! Shuts guests down gracefully before their host shuts down. Their records are unchanged, so the next
+//! process starts them again.
 //!
-//! `photon` requests that with a file in the data folder, which this process renames to say that it has noticed. It needs no database.
+//! `photon` requests the shutdown by creating a file in the data directory, and this process acknowledges it
+//! by renaming the file. This works without the metadata store.
 
 use std::{
     fs,
@@ -10,11 +12,11 @@ use std::{
 
 use tokio::{sync::watch, time::sleep};
 
-const REQUESTED: &str = "stop-guests";
-const NOTICED: &str = "stopping-guests";
+const REQUEST_FILE: &str = "stop-guests";
+const ACK_FILE: &str = "stopping-guests";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Whether guests are to be off.
+/// Tracks whether guests must be stopped for a host shutdown.
 #[derive(Debug)]
 pub(super) struct HostShutdown {
     data_dir: PathBuf,
@@ -22,20 +24,21 @@ pub(super) struct HostShutdown {
 }
 
 impl HostShutdown {
-    /// Forgets a request to an earlier process.
+    /// Discards any request that was addressed to an earlier process.
     pub(super) fn new(data_dir: &Path) -> Self {
-        [REQUESTED, NOTICED].into_iter().for_each(|name| drop(fs::remove_file(data_dir.join(name))));
+        [REQUEST_FILE, ACK_FILE].into_iter().for_each(|name| drop(fs::remove_file(data_dir.join(name))));
         Self { data_dir: data_dir.to_owned(), is_requested: watch::Sender::new(false) }
     }
 
-    /// Follows the files for as long as it is polled.
+    /// Polls the request files until cancelled.
     pub(super) async fn poll(&self) {
-        let (requested, noticed) = (self.data_dir.join(REQUESTED), self.data_dir.join(NOTICED));
+        let request_path = self.data_dir.join(REQUEST_FILE);
+        let ack_path = self.data_dir.join(ACK_FILE);
         loop {
             let is_requested =
-                requested.exists() && fs::rename(&requested, &noticed).is_ok() || noticed.exists();
+                request_path.exists() && fs::rename(&request_path, &ack_path).is_ok() || ack_path.exists();
             self.is_requested
-                .send_if_modified(|known| std::mem::replace(known, is_requested) != is_requested);
+                .send_if_modified(|current| std::mem::replace(current, is_requested) != is_requested);
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -44,9 +47,9 @@ impl HostShutdown {
         *self.is_requested.borrow()
     }
 
-    /// Waits until it is requested, or cancelled.
+    /// Waits until a shutdown is requested or the request is withdrawn.
     pub(super) async fn changed(&self) {
-        // The sender is right here.
-        let _open = self.is_requested.subscribe().changed().await;
+        // Cannot fail, because `self` holds the sender.
+        let _result = self.is_requested.subscribe().changed().await;
     }
 }

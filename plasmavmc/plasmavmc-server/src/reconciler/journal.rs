@@ -11,69 +11,71 @@ use photon_runtime::WholeFile;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// Where the files are, below `data_dir`.
-const FOLDER: &str = "instances";
+/// The journal's directory, relative to `data_dir`.
+const JOURNAL_DIR: &str = "instances";
 
-/// What was done for an instance.
+/// The actions completed for an instance.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct History {
-    /// What was made real last, or given up.
+    /// The latest generation that was applied or given up on.
     pub(super) generation: u64,
-    /// How often its disks were taken back.
+    /// The sequence number of the latest restore request that was handled.
     pub(super) restores: u64,
-    /// What was wanted when the guest switched itself off the last time.
+    /// The generation at which the guest last powered itself off.
     pub(super) rests_at: Option<u64>,
-    /// Whether it ran then. How it has ended before is known already.
+    /// Whether the guest was running when this entry was written. If not, its exit has already been handled.
     pub(super) runs: bool,
-    /// The copies of its disks are as these are: the last guest has ended well, and none was started since.
+    /// Whether the disks and their replicas are identical: the last guest exited cleanly and none has started
+    /// since.
     pub(super) is_clean: bool,
 }
 
-/// Where that is kept.
+/// A directory with one [`History`] file per instance.
 #[derive(Debug, Clone)]
 pub(super) struct Journal(PathBuf);
 
 impl Journal {
     pub(super) fn open(data_dir: &Path) -> io::Result<Self> {
-        let folder = data_dir.join(FOLDER);
-        fs::create_dir_all(&folder)?;
-        Ok(Self(folder))
+        let dir = data_dir.join(JOURNAL_DIR);
+        fs::create_dir_all(&dir)?;
+        Ok(Self(dir))
     }
 
-    fn file(&self, id: Uuid) -> PathBuf {
+    fn path(&self, id: Uuid) -> PathBuf {
         self.0.join(format!("{id}.json"))
     }
 
-    /// What was done for an instance; `None`: nobody knows.
+    /// Returns an instance's history, or `None` if it is missing or unreadable.
     pub(super) fn read(&self, id: Uuid) -> Option<History> {
-        let found = fs::read(self.file(id)).ok()?;
-        let read = serde_json::from_slice(&found);
-        read.inspect_err(|error| tracing::warn!(instance = %id, %error, "cannot read the instance's journal"))
+        let bytes = fs::read(self.path(id)).ok()?;
+        let result = serde_json::from_slice(&bytes);
+        result
+            .inspect_err(|error| tracing::warn!(instance = %id, %error, "cannot read the instance's journal"))
             .ok()
     }
 
-    pub(super) fn write(&self, id: Uuid, past: &History) -> io::Result<()> {
-        let file = WholeFile::create(&self.file(id))?;
-        file.file()?.write_all(&serde_json::to_vec(past)?)?;
+    pub(super) fn write(&self, id: Uuid, history: &History) -> io::Result<()> {
+        let file = WholeFile::create(&self.path(id))?;
+        file.file()?.write_all(&serde_json::to_vec(history)?)?;
         file.finish()
     }
 
-    pub(super) fn forget(&self, id: Uuid) -> io::Result<()> {
-        match fs::remove_file(self.file(id)) {
+    pub(super) fn remove(&self, id: Uuid) -> io::Result<()> {
+        match fs::remove_file(self.path(id)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }
     }
 
-    /// The instances of which anything is known.
-    pub(super) fn all(&self) -> io::Result<BTreeSet<Uuid>> {
-        let mut all = BTreeSet::new();
+    /// Returns the instances that have a journal file.
+    pub(super) fn instance_ids(&self) -> io::Result<BTreeSet<Uuid>> {
+        let mut ids = BTreeSet::new();
         for file in fs::read_dir(&self.0)? {
             let name = file?.file_name();
-            all.extend(name.to_str().and_then(|name| name.strip_suffix(".json")?.parse::<Uuid>().ok()));
+            ids.extend(name.to_str().and_then(|name| name.strip_suffix(".json")?.parse::<Uuid>().ok()));
         }
-        Ok(all)
+        Ok(ids)
     }
 }
 
@@ -84,17 +86,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_done_is_known_until_it_is_forgotten() {
-        let folder = TempDir::new().unwrap();
-        let (diary, id) = (Journal::open(folder.path()).unwrap(), Uuid::now_v7());
-        assert_eq!(diary.read(id), None);
-        let past = History { generation: 7, rests_at: Some(7), ..History::default() };
-        diary.write(id, &past).unwrap();
-        assert_eq!((diary.read(id), diary.all().unwrap()), (Some(past), [id].into()));
-        fs::write(diary.file(id), "{").unwrap();
-        assert_eq!(diary.read(id), None, "what is damaged is as good as none");
-        diary.forget(id).unwrap();
-        diary.forget(id).unwrap();
-        assert!(diary.all().unwrap().is_empty());
+    fn history_round_trips_until_removed() {
+        let dir = TempDir::new().unwrap();
+        let journal = Journal::open(dir.path()).unwrap();
+        let id = Uuid::now_v7();
+        assert_eq!(journal.read(id), None);
+        let history = History { generation: 7, rests_at: Some(7), ..History::default() };
+        journal.write(id, &history).unwrap();
+        assert_eq!((journal.read(id), journal.instance_ids().unwrap()), (Some(history), [id].into()));
+        fs::write(journal.path(id), "{").unwrap();
+        assert_eq!(journal.read(id), None, "a corrupt file is treated as missing");
+        journal.remove(id).unwrap();
+        journal.remove(id).unwrap();
+        assert!(journal.instance_ids().unwrap().is_empty());
     }
 }

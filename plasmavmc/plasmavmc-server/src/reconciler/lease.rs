@@ -1,4 +1,5 @@
-//! Writes the lease of this machine, for as long as something here is leased. How that keeps instances from running twice, [`crate::leases`] says.
+//! Renews this node's lease while it has leased instances. [`crate::leases`] explains how this prevents an
+//! instance from running twice.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,11 +11,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{backoff::Failure, job::Tools};
+use super::{backoff::Failure, job::NodeServices};
 use crate::{
     editor::EndLease,
     hypervisor::since_boot,
-    leases::{HOLDS, LeaseAction, LeaseHolder, WRITE_EVERY},
+    leases::{LEASE_DURATION, LeaseAction, LeaseHolder, RENEW_INTERVAL},
     metadata::{
         keys,
         records::{InstanceRecord, LeaseRecord, ReservedRecord},
@@ -22,16 +23,15 @@ use crate::{
     plan::Plan,
 };
 
-/// A write that takes longer is given up: the next one may be quicker.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// After something has failed.
-const RETRY: Duration = Duration::from_millis(500);
-/// Between two looks at whether the guards of guests do their work.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Nobody needs to begin with what has to end so soon.
-const RATHER_NOT: Duration = Duration::from_secs(2);
+/// A slower write is abandoned, because a retry may be faster.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Interval between checks that each guest's guard process is running.
+const GUARD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A leased guest is not started if the lease expires within this time.
+const START_MARGIN: Duration = Duration::from_secs(2);
 
-/// Until when guests may run that are leased, as far as this process has written it. Clones are of the same.
+/// The expiry time of the lease, as last renewed by this process. Clones share state.
 #[derive(Debug, Clone)]
 pub(super) struct Lease(watch::Sender<Duration>);
 
@@ -42,137 +42,143 @@ impl Default for Lease {
 }
 
 impl Lease {
-    /// Whether a guest may be started that is leased.
-    pub(super) fn holds(&self) -> bool {
-        since_boot().is_ok_and(|now| now + RATHER_NOT < *self.0.borrow())
+    /// Returns whether the lease has enough time left to start a leased guest.
+    pub(super) fn is_valid(&self) -> bool {
+        since_boot().is_ok_and(|now| now + START_MARGIN < *self.0.borrow())
     }
 }
 
-/// Starts to write the lease, and to look after the guards of those guests that end with it. That ends with the value.
-pub(super) fn keep(tools: &Arc<Tools>, plans: watch::Receiver<Arc<Plan>>) -> JoinSet<()> {
+/// Spawns the tasks that renew the lease and check the guards of leased guests. Dropping the returned set
+/// stops them.
+pub(super) fn spawn_tasks(services: &Arc<NodeServices>, plans: watch::Receiver<Arc<Plan>>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(hold(Arc::clone(tools), plans));
-    let tools = Arc::clone(tools);
+    tasks.spawn(maintain_lease(Arc::clone(services), plans));
+    let services = Arc::clone(services);
     tasks.spawn(async move {
         loop {
-            for guest in tools.guests.all() {
+            for guest in services.guests.all() {
                 if let Err(error) = guest.ensure_is_guarded().await {
                     tracing::warn!(%error, "cannot determine whether a guest's guard is running");
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(GUARD_CHECK_INTERVAL).await;
         }
     });
     tasks
 }
 
-async fn hold(tools: Arc<Tools>, mut plans: watch::Receiver<Arc<Plan>>) {
-    tools.editor.store().opened().await;
+async fn maintain_lease(services: Arc<NodeServices>, mut plans: watch::Receiver<Arc<Plan>>) {
+    services.editor.store().opened().await;
     drop(plans.wait_for(|plan| plan.version > Version::ABSENT).await);
-    let mut tenure = LeaseHolder::default();
+    let mut holder = LeaseHolder::default();
     loop {
         let plan = Arc::clone(&plans.borrow_and_update());
-        if tools.needs_lease(&plan) || !tools.end_lease(&plan).await {
-            let pause = tools.tend(&mut tenure).await;
-            sleep(pause).await;
+        if services.needs_lease(&plan) || !services.release_lease(&plan).await {
+            let delay = services.advance_lease(&mut holder).await;
+            sleep(delay).await;
             continue;
         }
-        // Whatever begins from now on waits until the lease is there again.
-        tools.lease.0.send_replace(Duration::ZERO);
-        tools.hypervisor.forget_lease();
-        tenure = LeaseHolder::default();
-        if plans.wait_for(|plan| tools.needs_lease(plan)).await.is_err() {
+        // From now on, a leased guest cannot start until the lease is reacquired.
+        services.lease.0.send_replace(Duration::ZERO);
+        services.hypervisor.remove_lease();
+        holder = LeaseHolder::default();
+        if plans.wait_for(|plan| services.needs_lease(plan)).await.is_err() {
             return;
         }
     }
 }
 
-impl Tools {
-    /// Whether something here ends with the lease.
+impl NodeServices {
+    /// Returns whether any local instance or guest depends on the lease.
     fn needs_lease(&self, plan: &Plan) -> bool {
         let is_leased = |record: &InstanceRecord| record.recovers || record.is_leased;
         plan.instances.values().any(|instance| is_leased(instance.record()))
-            || self.guests.all().iter().any(|guest| guest.order().is_leased && !guest.has_ended())
+            || self.guests.all().iter().any(|guest| guest.spec().is_leased && !guest.has_exited())
     }
 
-    /// Gives the lease up, if there is one. Returns whether that is done.
-    async fn end_lease(&self, plan: &Plan) -> bool {
-        let ended = async {
-            let reserved = keys::reserved(&self.machine);
-            let found = photon_records::read::<ReservedRecord>(self.editor.store(), &reserved).await?;
-            let (reserved, record) = found.unwrap_or_default();
+    /// Releases the lease, if there is one. Returns whether that succeeded.
+    async fn release_lease(&self, plan: &Plan) -> bool {
+        let release = async {
+            let key = keys::reserved(&self.node);
+            let stored = photon_records::read::<ReservedRecord>(self.editor.store(), &key).await?;
+            let (reserved, record) = stored.unwrap_or_default();
             if record.instances.keys().any(|id| !plan.instances.contains_key(id)) {
-                // What has just been put here may need it.
+                // An instance that was just placed on this node may need the lease.
                 return Ok(false);
             }
-            let change = EndLease { machine: &self.machine, owner: &self.machine, reserved };
+            let change = EndLease { node: &self.node, owner: &self.node, reserved };
             Ok::<_, Failure>(self.editor.edit("", &self.author, &change).await?.0)
         };
-        ended.await.unwrap_or_else(|failure| {
-            tracing::debug!(why = %failure.why, "the lease of this machine stays for a moment");
+        release.await.unwrap_or_else(|failure| {
+            tracing::debug!(why = %failure.reason, "the lease of this machine stays for a moment");
             false
         })
     }
 
-    /// Does what is next for the lease. Returns how long there is nothing more to do.
-    async fn tend(&self, tenure: &mut LeaseHolder) -> Duration {
-        match tenure.next() {
-            LeaseAction::Look => {
-                let key = keys::lease(&self.machine);
+    /// Performs the next lease action. Returns the delay until the following one.
+    async fn advance_lease(&self, holder: &mut LeaseHolder) -> Duration {
+        match holder.next_action() {
+            LeaseAction::Read => {
+                let key = keys::lease(&self.node);
                 match photon_records::read::<LeaseRecord>(self.editor.store(), &key).await {
-                    Ok(found) => {
-                        let (version, record) = found.unwrap_or_default();
-                        tenure.found(version, record.owner == self.machine);
+                    Ok(stored) => {
+                        let (version, record) = stored.unwrap_or_default();
+                        holder.on_read(version, record.owner == self.node);
                         Duration::ZERO
                     }
-                    Err(error) => lost(&error),
+                    Err(error) => on_store_error(&error),
                 }
             }
-            LeaseAction::EndGuests => match self.hypervisor.end_leased().await {
+            LeaseAction::KillGuests => match self.hypervisor.kill_leased_guests().await {
                 Ok(()) => {
-                    tenure.ended_guests();
+                    holder.on_guests_killed();
                     Duration::ZERO
                 }
                 Err(error) => {
                     tracing::error!(%error, "could not stop guests that may be running elsewhere; retrying");
-                    RETRY
+                    RETRY_DELAY
                 }
             },
-            LeaseAction::Write(version) => self.write_lease(tenure, version).await,
+            LeaseAction::Write(version) => self.write_lease(holder, version).await,
         }
     }
 
-    async fn write_lease(&self, tenure: &mut LeaseHolder, version: Version) -> Duration {
-        // Without a clock, nothing may run that depends on it.
-        let Ok(began) = since_boot() else { return RETRY };
-        let written = async {
-            let value = encode(&LeaseRecord::new(&self.machine))?;
-            self.editor.store().commit(Commit::put(&keys::lease(&self.machine), value, version)).await
+    async fn write_lease(&self, holder: &mut LeaseHolder, version: Version) -> Duration {
+        // Without a clock the expiry cannot be enforced, so leased guests must not run.
+        let Ok(started_at) = since_boot() else { return RETRY_DELAY };
+        let commit = async {
+            let value = encode(&LeaseRecord::new(&self.node))?;
+            self.editor.store().commit(Commit::put(&keys::lease(&self.node), value, version)).await
         };
-        match timeout(WRITTEN_WITHIN, written).await {
-            Ok(Ok(version)) => tenure.wrote(version, began),
+        match timeout(WRITE_TIMEOUT, commit).await {
+            Ok(Ok(version)) => holder.on_write(version, started_at),
             Ok(Err(error)) => {
-                tenure.failed();
-                return if matches!(error, StoreError::Conflict(_)) { Duration::ZERO } else { lost(&error) };
+                holder.on_write_failure();
+                return if matches!(error, StoreError::Conflict(_)) {
+                    Duration::ZERO
+                } else {
+                    on_store_error(&error)
+                };
             }
             Err(_elapsed) => {
-                tenure.failed();
+                holder.on_write_failure();
                 return Duration::ZERO;
             }
         }
-        if let Err(error) = self.hypervisor.lease(tenure.until()).await {
+        if let Err(error) = self.hypervisor.write_lease(holder.expires_at()).await {
             tracing::error!(%error, "leased guests will stop soon, because their guards cannot be given the renewed lease");
-            return RETRY;
+            return RETRY_DELAY;
         }
-        self.lease.0.send_replace(tenure.until());
-        let passed = since_boot().map_or(WRITE_EVERY, |now| now.saturating_sub(began));
-        WRITE_EVERY.saturating_sub(passed)
+        self.lease.0.send_replace(holder.expires_at());
+        let elapsed = since_boot().map_or(RENEW_INTERVAL, |now| now.saturating_sub(started_at));
+        RENEW_INTERVAL.saturating_sub(elapsed)
     }
 }
 
-/// The store does not answer.
-fn lost(error: &StoreError) -> Duration {
-    let (error, seconds) = (chain(error), HOLDS.as_secs());
+/// Logs a store error and returns the retry delay.
+fn on_store_error(error: &StoreError) -> Duration {
+    let error = chain(error);
+    let seconds = LEASE_DURATION.as_secs();
     tracing::warn!(%error, seconds, "could not renew this node's lease; recoverable guests will stop if this persists");
-    RETRY
+    RETRY_DELAY
 }

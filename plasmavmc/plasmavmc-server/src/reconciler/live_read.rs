@@ -1,47 +1,49 @@
-//! Uncached reads of the store. A copy may be old, and nobody ends a guest because a copy does not have it.
+//! Uncached reads of the store. The cache may be stale, so a guest is never killed only because the cache
+//! lacks its instance.
 
 use metadata_store::{MetadataStore as _, StoreError, Version};
 use uuid::Uuid;
 
-use super::job::Tools;
+use super::job::NodeServices;
 use crate::metadata::{
     keys::{self, Kind},
     records::InstanceRecord,
 };
 
-/// What the store says of an instance.
+/// An instance's node assignment, as read directly from the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum LiveReader {
-    /// It is one of this machine.
-    Here(Box<InstanceRecord>),
-    /// It is one of another machine, or there is none.
+pub(super) enum Assignment {
+    /// The instance is assigned to this node.
+    Local(Box<InstanceRecord>),
+    /// The instance is assigned to another node or does not exist.
     Gone,
-    /// A newer program has written it.
+    /// The record was written by a newer release and cannot be decoded.
     Unreadable,
 }
 
-impl LiveReader {
-    /// Whether the instance is not here any more in the way that somebody works by: it is at another machine, was there since, or is gone.
+impl Assignment {
+    /// Returns whether the instance has left this node since `epoch`: it was deleted, or moved away even if
+    /// it has moved back.
     pub(super) fn has_left(&self, epoch: u64) -> bool {
         match self {
-            Self::Here(record) => record.epoch != epoch,
+            Self::Local(record) => record.epoch != epoch,
             Self::Gone => true,
             Self::Unreadable => false,
         }
     }
 }
 
-impl Tools {
-    pub(super) async fn ask(&self, id: Uuid) -> Result<LiveReader, StoreError> {
-        let Some(project) = self.editor.home(id).await? else { return Ok(LiveReader::Gone) };
+impl NodeServices {
+    pub(super) async fn read_assignment(&self, id: Uuid) -> Result<Assignment, StoreError> {
+        let Some(project) = self.editor.owning_project(id).await? else { return Ok(Assignment::Gone) };
         let key = keys::object(Kind::Instance, &project, id);
-        let Some(found) = self.editor.store().get(&key, Version::ABSENT).await? else {
-            return Ok(LiveReader::Gone);
+        let Some(stored) = self.editor.store().get(&key, Version::ABSENT).await? else {
+            return Ok(Assignment::Gone);
         };
-        Ok(match found.decode::<InstanceRecord>() {
-            Ok(record) if record.machine == self.machine => LiveReader::Here(Box::new(record)),
-            Ok(_elsewhere) => LiveReader::Gone,
-            Err(_newer) => LiveReader::Unreadable,
+        Ok(match stored.decode::<InstanceRecord>() {
+            Ok(record) if record.machine == self.node => Assignment::Local(Box::new(record)),
+            Ok(_remote) => Assignment::Gone,
+            Err(_error) => Assignment::Unreadable,
         })
     }
 }
@@ -52,13 +54,13 @@ mod tests {
     use crate::plan::examples;
 
     #[test]
-    fn instance_that_was_elsewhere_has_left() {
-        let here =
-            |epoch| LiveReader::Here(Box::new(InstanceRecord { epoch, ..examples::instance(&[], &[]) }));
-        for (truth, expected) in
-            [(here(2), false), (here(3), true), (LiveReader::Gone, true), (LiveReader::Unreadable, false)]
+    fn has_left_if_gone_or_epoch_changed() {
+        let local =
+            |epoch| Assignment::Local(Box::new(InstanceRecord { epoch, ..examples::instance(&[], &[]) }));
+        for (assignment, expected) in
+            [(local(2), false), (local(3), true), (Assignment::Gone, true), (Assignment::Unreadable, false)]
         {
-            assert_eq!(truth.has_left(2), expected, "{truth:?}");
+            assert_eq!(assignment.has_left(2), expected, "{assignment:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Status messages of instances. Pure.
+//! Builds instances' status records and messages. This module does no I/O.
 
 use std::time::Instant;
 
@@ -12,68 +12,69 @@ use crate::{
     plan::Instance,
 };
 
-/// What is told while an image is on its way to the machine.
+/// The status message while an image is being downloaded to the node.
 pub(super) const FETCHING: &str = "its image is being fetched";
-/// What is told of an instance that did not begin with its template.
-pub(super) const BOOTED: &str =
+/// The status message of an instance that booted instead of resuming from its template.
+pub(super) const BOOTED_WITHOUT_TEMPLATE: &str =
     "it has booted, as its node did not have its template yet; the next one there will resume from it";
 const IO_ERROR: &str =
     "a write has failed, usually because the node's disk is full; the guest continues when it succeeds";
 const UNBOOTABLE: &str = "its BIOS has found nothing to boot; an image for UEFI needs --firmware uefi";
-/// How exactly it is told how long a guest may still take.
-const SECONDS_EACH: u64 = 5;
+/// The remaining shutdown time is rounded up to a multiple of this.
+const COUNTDOWN_STEP_S: u64 = 5;
 
-/// While steps are done, or while it is waited for something.
+/// Returns the status while steps are running or the worker is waiting.
 pub(super) fn busy(
     instance: &Instance,
     observed: &ObservedState,
-    doing: &[Step],
+    active_steps: &[Step],
     now: Instant,
 ) -> GuestRecord {
     let record = instance.record();
-    let reason = match doing.iter().find_map(|step| phrase(*step)) {
-        _ if doing == [Step::Resume] && observed.run.as_ref().is_some_and(|run| run.has_io_error) => {
+    let reason = match active_steps.iter().find_map(|step| step_message(*step)) {
+        _ if active_steps == [Step::Resume] && observed.run.as_ref().is_some_and(|run| run.has_io_error) => {
             IO_ERROR.to_owned()
         }
-        Some(phrase) => phrase.to_owned(),
-        None => waiting(record, observed, now),
+        Some(message) => message.to_owned(),
+        None => wait_reason(record, observed, now),
     };
-    let is_going_off = doing.contains(&Step::SwitchOff);
-    let state = if is_going_off { GuestState::Stopping } else { state(record, observed) };
-    let percent = record.destination.as_ref().map_or(0, |_| observed.copies.percent());
-    GuestRecord { percent, ..told(observed.past.generation, state, reason) }
+    let is_powering_off = active_steps.contains(&Step::SwitchOff);
+    let state = if is_powering_off { GuestState::Stopping } else { current_state(record, observed) };
+    let percent = record.destination.as_ref().map_or(0, |_| observed.replication.percent());
+    GuestRecord { percent, ..guest_record(observed.history.generation, state, reason) }
 }
 
-/// Everything is as it is wanted, or as good as it gets.
+/// Returns the status once the desired state is reached or nothing more can be done.
 pub(super) fn settled(instance: &Instance, observed: &ObservedState) -> GuestRecord {
     let record = instance.record();
     let crash = observed.crash.as_ref().filter(|crash| crash.generation == record.generation);
     let (state, reason) = match (&observed.run, crash) {
         (Some(run), _) if run.has_io_error => (GuestState::Paused, IO_ERROR.to_owned()),
-        (Some(run), _) if run.is_unbootable => (state(record, observed), UNBOOTABLE.to_owned()),
-        (Some(_), None) => (state(record, observed), observed.copies.reason(instance)),
-        (Some(_), Some(crash)) => {
-            (state(record, observed), format!("it was restarted, because the guest exited: {}", crash.why))
-        }
-        (None, Some(crash)) if steps::is_hopeless(record, observed) && record.power != Power::Off => {
-            let reason = format!("the guest has crashed {} times in a row: {}", crash.count, crash.why);
+        (Some(run), _) if run.is_unbootable => (current_state(record, observed), UNBOOTABLE.to_owned()),
+        (Some(_), None) => (current_state(record, observed), observed.replication.failover_warning(instance)),
+        (Some(_), Some(crash)) => (
+            current_state(record, observed),
+            format!("it was restarted, because the guest exited: {}", crash.reason),
+        ),
+        (None, Some(crash)) if steps::is_crash_looping(record, observed) && record.power != Power::Off => {
+            let reason = format!("the guest has crashed {} times in a row: {}", crash.count, crash.reason);
             (GuestState::Failed, reason)
         }
-        (None, _) if steps::is_at_rest(record, observed) => {
+        (None, _) if steps::has_powered_itself_off(record, observed) => {
             (GuestState::Off, "the guest has switched itself off".to_owned())
         }
         (None, _) => (GuestState::Off, String::new()),
     };
     let refusal = observed
-        .refusal
+        .rejection
         .iter()
         .chain(&record.rollback)
         .find(|(generation, _)| *generation == record.generation)
-        .map(|(_, why)| why.clone());
-    GuestRecord { refusal, ..told(record.generation, state, reason) }
+        .map(|(_, message)| message.clone());
+    GuestRecord { refusal, ..guest_record(record.generation, state, reason) }
 }
 
-/// Something does not work.
+/// Returns the status after a step has failed.
 pub(super) fn failed(
     instance: &Instance,
     observed: &ObservedState,
@@ -81,24 +82,28 @@ pub(super) fn failed(
     now: Instant,
 ) -> GuestRecord {
     let record = instance.record();
-    let why = backoff.last().map_or("", |failure| failure.why.as_str());
-    match backoff.is_given_up(now) {
-        // The order has failed, and the guest has not.
+    let message = backoff.last().map_or("", |failure| failure.reason.as_str());
+    match backoff.should_report_failure(now) {
+        // The requested change failed, but the guest is still running.
         true if observed.run.is_some() => GuestRecord {
-            refusal: Some(why.to_owned()),
-            ..told(record.generation, state(record, observed), why.to_owned())
+            refusal: Some(message.to_owned()),
+            ..guest_record(record.generation, current_state(record, observed), message.to_owned())
         },
-        true => told(record.generation, GuestState::Failed, why.to_owned()),
-        false => told(observed.past.generation, state(record, observed), format!("{why}; retrying")),
+        true => guest_record(record.generation, GuestState::Failed, message.to_owned()),
+        false => guest_record(
+            observed.history.generation,
+            current_state(record, observed),
+            format!("{message}; retrying"),
+        ),
     }
 }
 
-fn told(generation: u64, state: GuestState, reason: String) -> GuestRecord {
+fn guest_record(generation: u64, state: GuestState, reason: String) -> GuestRecord {
     GuestRecord { refusal: None, generation, state, reason, percent: 0, since_unix_ms: 0 }
 }
 
-/// What it does while it is not as it is wanted.
-fn state(record: &InstanceRecord, observed: &ObservedState) -> GuestState {
+/// Derives the state to report while the guest may not have reached the desired state.
+fn current_state(record: &InstanceRecord, observed: &ObservedState) -> GuestState {
     match &observed.run {
         Some(run) if run.stop.is_some_and(|stop| stop.generation == record.generation) => {
             GuestState::Stopping
@@ -110,24 +115,24 @@ fn state(record: &InstanceRecord, observed: &ObservedState) -> GuestState {
     }
 }
 
-/// What is being waited for.
-fn waiting(record: &InstanceRecord, observed: &ObservedState, now: Instant) -> String {
+/// Describes what the worker is waiting for.
+fn wait_reason(record: &InstanceRecord, observed: &ObservedState, now: Instant) -> String {
     if let Some(stop) = observed.run.as_ref().and_then(|run| run.stop) {
-        let left_s = stop.left(record, now).as_secs().next_multiple_of(SECONDS_EACH);
-        return format!("the guest was asked to switch itself off, and may take {left_s} s more");
+        let remaining_s = stop.remaining(record, now).as_secs().next_multiple_of(COUNTDOWN_STEP_S);
+        return format!("the guest was asked to switch itself off, and may take {remaining_s} s more");
     }
-    if let Some(machine) = &record.destination {
-        return format!("its disks are being copied to node {machine}");
+    if let Some(node) = &record.destination {
+        return format!("its disks are being copied to node {node}");
     }
     if observed.run.is_none() && record.power != Power::Off && record.recovers && !observed.holds_lease {
         return "it waits until the metadata store lets this node run it".to_owned();
     }
     let crash = observed.crash.as_ref();
-    crash.map_or_else(String::new, |crash| format!("it is about to be started again: {}", crash.why))
+    crash.map_or_else(String::new, |crash| format!("it is about to be started again: {}", crash.reason))
 }
 
-/// What a step is for; `None`: for something that is told otherwise.
-fn phrase(step: Step) -> Option<&'static str> {
+/// Returns a step's status message, or `None` if the step has no message of its own.
+fn step_message(step: Step) -> Option<&'static str> {
     Some(match step {
         Step::PressPowerButton | Step::SettleLease | Step::EndSnapshot(_) | Step::ForgetSnapshot(_) => {
             return None;

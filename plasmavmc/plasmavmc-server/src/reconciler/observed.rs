@@ -1,4 +1,4 @@
-//! The observed state of an instance on this node, and each step's effect on it. Pure.
+//! The observed state of an instance on this node, and each step's effect on it. This module does no I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 use uuid::Uuid;
 
 use super::{
-    copies::Copies,
+    copies::ReplicationState,
     journal::History,
     run::{Crash, Run},
     steps::Step,
@@ -20,93 +20,95 @@ use crate::{
     plan::Instance,
 };
 
-/// A guest that has run for so long was started well. What ends it then is another matter.
-const SOUND_AFTER: Duration = Duration::from_secs(600);
-/// A guest that switches itself off later than this does so by itself, whoever has asked it before.
-const HEARD_WITHIN: Duration = Duration::from_secs(120);
+/// A guest that ran this long started successfully, so a later crash resets the count of consecutive crashes.
+const STABLE_UPTIME: Duration = Duration::from_secs(600);
+/// An exit within this time after a power button press is attributed to the press. A later one is the guest's
+/// own.
+const POWER_BUTTON_WINDOW: Duration = Duration::from_secs(120);
 
-/// What there is.
+/// The actual state of an instance on this node.
 #[derive(Debug, Default)]
 pub(super) struct ObservedState {
-    /// Nobody could say yet whether a guest runs. Until then, none is started.
-    pub(super) is_unsure: bool,
-    /// The machine may run what is leased.
+    /// Whether it is still unknown if a guest is running. No guest is started until that is resolved.
+    pub(super) is_guest_unknown: bool,
+    /// Whether this node may run leased guests.
     pub(super) holds_lease: bool,
-    /// Whether the instance is leased, as was said last.
+    /// The last committed value of the record's `is_leased`, which the cached record may not show yet.
     pub(super) leased: Option<bool>,
-    pub(super) copies: Copies,
+    pub(super) replication: ReplicationState,
     pub(super) run: Option<Run>,
-    /// Those whose files are ready.
+    /// The disks whose files are ready.
     pub(super) disks: BTreeMap<Uuid, Disk>,
-    /// How large they were made. Of others, nobody knows it.
+    /// The size that each disk was prepared or grown to. The size of other disks is unknown.
     pub(super) sizes: BTreeMap<Uuid, u64>,
-    /// Those that are plugged in.
+    /// The interfaces whose ports are plugged in.
     pub(super) nics: BTreeMap<Uuid, Nic>,
-    /// What it boots without a disk.
+    /// The prepared kernel, for direct kernel boot.
     pub(super) kernel: Option<Boot>,
     pub(super) seed: Option<Vec<u8>>,
-    pub(super) snapshots: BTreeMap<Uuid, Mark>,
-    /// What was done to leave nothing behind.
-    pub(super) done: BTreeSet<Step>,
+    pub(super) snapshots: BTreeMap<Uuid, SnapshotProgress>,
+    /// Completed cleanup and move steps, which must not be repeated.
+    pub(super) completed_steps: BTreeSet<Step>,
     pub(super) crash: Option<Crash>,
-    /// The count of the restore whose snapshot all disks are known to have.
+    /// The sequence number of the restore request whose snapshot was found on all disks.
     pub(super) checked_restore: Option<u64>,
-    /// The generation whose order was dropped, and why.
-    pub(super) refusal: Option<(u64, String)>,
-    pub(super) past: History,
+    /// The generation whose requested change was rejected, and the reason.
+    pub(super) rejection: Option<(u64, String)>,
+    pub(super) history: History,
     /// The ISO image that was fetched last, and its file.
     pub(super) iso: Option<(Uuid, PathBuf)>,
 }
 
-/// How far a snapshot is that the records have as wanted or going.
+/// Local progress on a snapshot that is being created or deleted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Mark {
-    /// It was taken, or could not be.
+pub(super) enum SnapshotProgress {
+    /// The snapshot was attempted, with this outcome.
     Taken(Result<(), String>),
-    /// That is said.
-    Told,
-    Dropped,
-    Forgotten,
+    /// The outcome is recorded in the store.
+    Recorded,
+    DeletedFromDisks,
+    RecordDeleted,
 }
 
-/// What a step has made.
+/// The output of a completed step.
 #[derive(Debug)]
-pub(super) enum Made {
-    /// Nothing but what its name says.
+pub(super) enum StepOutput {
+    /// The step has no output.
     Done,
     Disk(Disk),
     Kernel(Boot),
     Iso(Uuid, PathBuf),
-    /// Nothing, as the order was taken back.
+    /// The step had no effect because the requested change was rolled back.
     RolledBack,
     Nic(Nic),
     Seed(Vec<u8>),
-    /// It is leased from now on, or not.
+    /// Whether the instance is now leased.
     Lease(bool),
-    /// Whether the copy of a disk counts, at which machine it is, and how all are doing.
-    Copy {
+    /// The result of a replication step: whether the disk's replica is in sync, its node, and all mirror
+    /// states.
+    Replica {
         id: Uuid,
-        is_at: (bool, Option<String>),
-        pairs: BTreeMap<Uuid, MirrorState>,
+        status: (bool, Option<String>),
+        mirrors: BTreeMap<Uuid, MirrorState>,
     },
     Snapshot(Result<(), String>),
-    /// It runs, or has run a moment ago. Whoever looks after it takes it.
+    /// A started or adopted guest for the worker to manage. It may already have exited.
     Guest(Guest),
 }
 
 impl ObservedState {
-    /// Whether the instance is leased: its record says so, or will in a moment.
+    /// Returns whether the instance is leased, including a commit that `record` does not show yet.
     pub(super) fn is_leased(&self, record: &InstanceRecord) -> bool {
         self.leased.unwrap_or(record.is_leased)
     }
 
-    /// What belongs into the CD drive, once that is here.
+    /// Returns the image and file for the CD drive, once the image has been fetched.
     pub(super) fn cdrom(&self, record: &InstanceRecord) -> Option<(Uuid, PathBuf)> {
         self.iso.clone().filter(|(image, _)| record.cdrom == Some(*image))
     }
 
-    /// By what a guest is started. What is not ready is not in it.
-    pub(super) fn order(&self, instance: &Instance) -> GuestSpec {
+    /// Builds the spec for starting the guest. Resources that are not ready are omitted.
+    pub(super) fn guest_spec(&self, instance: &Instance) -> GuestSpec {
         let record = instance.record();
         let disks = record.disks.iter().filter_map(|disk| self.disks.get(&disk.volume));
         let nics = record.nics.iter().filter_map(|nic| self.nics.get(&nic.port));
@@ -119,9 +121,9 @@ impl ObservedState {
             cpus: record.cpus,
             memory_mib: record.memory_mib,
             is_leased: self.is_leased(record),
-            // The copies have to get what it writes, or everybody to know that they do not.
+            // Before the guest writes, its replicas must be attached or recorded as out of sync.
             begins_paused: record.destination.is_some()
-                || record.disks.iter().any(|disk| self.copies.counts(instance, disk.volume)),
+                || record.disks.iter().any(|disk| self.replication.is_in_sync(instance, disk.volume)),
             boot: self.kernel.clone().unwrap_or(Boot::Disk),
             disks: disks.cloned().collect(),
             nics: nics.cloned().collect(),
@@ -133,114 +135,137 @@ impl ObservedState {
         }
     }
 
-    /// Whether more was done than these records know: they are old, or others than there were.
+    /// Returns whether this node has applied a later epoch or generation than `record`, which must then be
+    /// stale or have been replaced.
     pub(super) fn is_ahead_of(&self, record: &InstanceRecord) -> bool {
-        let runs_later = self.run.as_ref().is_some_and(|run| run.epoch > record.epoch);
-        runs_later || self.past.generation > record.generation
+        let has_newer_epoch = self.run.as_ref().is_some_and(|run| run.epoch > record.epoch);
+        has_newer_epoch || self.history.generation > record.generation
     }
 
-    /// These records are right all the same: somebody has taken them from a backup.
-    pub(super) fn go_back_to(&mut self, record: &InstanceRecord) {
-        let History { generation, restores, rests_at, .. } = &mut self.past;
+    /// Accepts an older `record` as authoritative, as after the store was restored from a backup.
+    pub(super) fn rewind_to(&mut self, record: &InstanceRecord) {
+        let History { generation, restores, rests_at, .. } = &mut self.history;
         *generation = record.generation.min(*generation);
         *restores = record.restore.map_or(0, |restore| restore.count).min(*restores);
         *rests_at = None;
-        (self.checked_restore, self.refusal) = (None, None);
+        self.checked_restore = None;
+        self.rejection = None;
         if let Some(run) = &mut self.run {
-            (run.epoch, run.restarts) = (record.epoch, record.restarts);
+            run.epoch = record.epoch;
+            run.restarts = record.restarts;
         }
     }
 
-    /// A guest runs now.
-    pub(super) fn begin(&mut self, run: Run) {
-        (self.run, self.seed, self.is_unsure) = (Some(run), None, false);
+    /// Records that a guest is now running.
+    pub(super) fn on_guest_start(&mut self, run: Run) {
+        self.run = Some(run);
+        self.seed = None;
+        self.is_guest_unknown = false;
     }
 
-    /// The guest has ended by itself, while something was wanted: its generation, and how often it was to be restarted.
-    pub(super) fn end(&mut self, ending: GuestExit, (generation, restarts): (u64, u64), now: Instant) {
+    /// Records that the guest exited on its own. `generation` and `restarts` come from the current desired
+    /// state.
+    pub(super) fn on_guest_exit(
+        &mut self,
+        exit: GuestExit,
+        (generation, restarts): (u64, u64),
+        now: Instant,
+    ) {
         let Some(run) = self.run.take() else { return };
-        let passed = |since: Instant| now.saturating_duration_since(since);
-        let was_asked = run.stop.is_some_and(|stop| passed(stop.pressed) < HEARD_WITHIN);
-        if was_asked || run.restarts != restarts {
+        let elapsed = |since: Instant| now.saturating_duration_since(since);
+        let was_requested = run.stop.is_some_and(|stop| elapsed(stop.last_pressed_at) < POWER_BUTTON_WINDOW);
+        if was_requested || run.restarts != restarts {
             return;
         }
-        let why = match ending {
+        let reason = match exit {
             GuestExit::SwitchedOff => {
-                self.past.rests_at = Some(generation);
+                self.history.rests_at = Some(generation);
                 return;
             }
-            // It is started again when that may be.
+            // The guest is restarted once the lease is valid again.
             GuestExit::Expired => return,
             GuestExit::Killed => "it was killed".to_owned(),
-            GuestExit::Failed(why) => why,
+            GuestExit::Failed(reason) => reason,
         };
-        let is_new = passed(run.since) >= SOUND_AFTER;
-        let before = self.crash.take().filter(|crash| crash.generation == generation && !is_new);
-        let count = before.map_or(1, |crash| crash.count.saturating_add(1));
-        self.crash = Some(Crash { generation, count, at: now, why });
+        let was_stable = elapsed(run.started_at) >= STABLE_UPTIME;
+        let previous = self.crash.take().filter(|crash| crash.generation == generation && !was_stable);
+        let count = previous.map_or(1, |crash| crash.count.saturating_add(1));
+        self.crash = Some(Crash { generation, count, at: now, reason });
     }
 
-    /// Something else is wanted. What has become of it since may have changed what is ready.
-    pub(super) fn renew(&mut self, instance: &Instance) {
+    /// Discards prepared state that a change of the desired state may have invalidated.
+    pub(super) fn on_desired_change(&mut self, instance: &Instance) {
         let record = instance.record();
-        let is_wanted = |id: &Uuid| record.disks.iter().any(|disk| disk.volume == *id);
-        self.disks.retain(|id, _| is_wanted(id));
-        self.sizes.retain(|id, _| is_wanted(id));
+        let is_attached = |id: &Uuid| record.disks.iter().any(|disk| disk.volume == *id);
+        self.disks.retain(|id, _| is_attached(id));
+        self.sizes.retain(|id, _| is_attached(id));
         self.snapshots.retain(|id, _| instance.snapshots.contains_key(id));
-        (self.seed, self.leased) = (None, None);
+        self.seed = None;
+        self.leased = None;
         self.iso = self.cdrom(record);
-        // It may have stayed after all.
-        self.done.remove(&Step::Arrive);
-        self.copies.renew();
+        // The instance may have stayed on this node after all.
+        self.completed_steps.remove(&Step::Arrive);
+        self.replication.on_records_changed();
     }
 
-    /// Nothing that was ready may be so any more: a guest could not be started with it, or runs already.
-    pub(super) fn doubt(&mut self) {
-        self.is_unsure = true;
+    /// Discards all prepared resources after a failed start. They may be unusable, or a guest may already be
+    /// running.
+    pub(super) fn invalidate(&mut self) {
+        self.is_guest_unknown = true;
         self.disks.clear();
         self.nics.clear();
-        (self.kernel, self.seed, self.iso) = (None, None, None);
+        self.kernel = None;
+        self.seed = None;
+        self.iso = None;
     }
 
-    /// A step was done.
-    pub(super) fn after(&mut self, step: Step, made: Made, instance: Option<&Instance>, now: Instant) {
-        match made {
-            Made::Disk(disk) => drop(self.disks.insert(disk.id, disk)),
-            Made::Kernel(boot) => self.kernel = Some(boot),
-            Made::Iso(image, path) => self.iso = Some((image, path)),
-            Made::RolledBack => return,
-            Made::Nic(nic) => drop(self.nics.insert(nic.port, nic)),
-            Made::Seed(seed) => self.seed = Some(seed),
-            Made::Copy { id, is_at, pairs } => self.copies.take(id, is_at, pairs),
-            Made::Lease(is_leased) => {
+    /// Applies the effects of a completed step.
+    pub(super) fn apply_step(
+        &mut self,
+        step: Step,
+        output: StepOutput,
+        instance: Option<&Instance>,
+        now: Instant,
+    ) {
+        match output {
+            StepOutput::Disk(disk) => drop(self.disks.insert(disk.id, disk)),
+            StepOutput::Kernel(boot) => self.kernel = Some(boot),
+            StepOutput::Iso(image, path) => self.iso = Some((image, path)),
+            StepOutput::RolledBack => return,
+            StepOutput::Nic(nic) => drop(self.nics.insert(nic.port, nic)),
+            StepOutput::Seed(seed) => self.seed = Some(seed),
+            StepOutput::Replica { id, status, mirrors } => {
+                self.replication.update_replica(id, status, mirrors)
+            }
+            StepOutput::Lease(is_leased) => {
                 self.leased = Some(is_leased);
                 if let Some(run) = &mut self.run {
                     run.is_leased &= is_leased;
                 }
             }
-            Made::Snapshot(Err(why)) if matches!(step, Step::CheckRestore(_)) => {
+            StepOutput::Snapshot(Err(reason)) if matches!(step, Step::CheckRestore(_)) => {
                 if let Some(record) = instance.map(Instance::record) {
-                    self.past.restores = record.restore.map_or(0, |restore| restore.count);
-                    self.refusal = Some((record.generation, why));
+                    self.history.restores = record.restore.map_or(0, |restore| restore.count);
+                    self.rejection = Some((record.generation, reason));
                 }
             }
-            Made::Snapshot(outcome) => {
+            StepOutput::Snapshot(outcome) => {
                 if let Step::TakeSnapshot(id) = step {
-                    self.snapshots.insert(id, Mark::Taken(outcome));
+                    self.snapshots.insert(id, SnapshotProgress::Taken(outcome));
                 }
             }
-            Made::Done | Made::Guest(_) => {}
+            StepOutput::Done | StepOutput::Guest(_) => {}
         }
         if let Some(run) = &mut self.run {
-            run.after(step, instance, now);
+            run.apply_step(step, instance, now);
         }
-        self.note(step, instance);
+        self.record_step(step, instance);
     }
 
-    /// What is to be remembered of a step.
-    fn note(&mut self, step: Step, instance: Option<&Instance>) {
+    /// Applies the effects of a step that do not depend on its output.
+    fn record_step(&mut self, step: Step, instance: Option<&Instance>) {
         match step {
-            Step::Find => self.is_unsure = false,
+            Step::Find => self.is_guest_unknown = false,
             Step::SwitchOff => self.run = None,
             Step::Disk(id) | Step::GrowDisk(id) => {
                 if let Some(volume) = instance.and_then(|instance| instance.volumes.get(&id)) {
@@ -250,20 +275,21 @@ impl ObservedState {
             Step::RemoveDisk(id) => {
                 self.disks.remove(&id);
                 self.sizes.remove(&id);
-                self.copies.pairs.remove(&id);
+                self.replication.mirrors.remove(&id);
             }
             Step::Unplug(id) => drop(self.nics.remove(&id)),
-            Step::EndSnapshot(id) => drop(self.snapshots.insert(id, Mark::Told)),
-            Step::DropSnapshot(id) => drop(self.snapshots.insert(id, Mark::Dropped)),
-            Step::ForgetSnapshot(id) => drop(self.snapshots.insert(id, Mark::Forgotten)),
+            Step::EndSnapshot(id) => drop(self.snapshots.insert(id, SnapshotProgress::Recorded)),
+            Step::DropSnapshot(id) => drop(self.snapshots.insert(id, SnapshotProgress::DeletedFromDisks)),
+            Step::ForgetSnapshot(id) => drop(self.snapshots.insert(id, SnapshotProgress::RecordDeleted)),
             Step::CheckRestore(_) => {
                 self.checked_restore = instance.and_then(|instance| Some(instance.record().restore?.count))
             }
             Step::Restore(_) => {
                 let restore = instance.and_then(|instance| instance.record().restore);
-                self.past.restores = restore.map_or(self.past.restores, |restore| restore.count);
-                // They are as large as they were then, and their copies are not as they are.
-                self.past.is_clean = false;
+                self.history.restores = restore.map_or(self.history.restores, |restore| restore.count);
+                // The disks now have their sizes from the time of the snapshot, and differ from their
+                // replicas.
+                self.history.is_clean = false;
                 self.disks.clear();
                 self.sizes.clear();
             }
@@ -273,7 +299,7 @@ impl ObservedState {
             | Step::LeaveDisk(_)
             | Step::ForgetGuest
             | Step::ForgetInstance => {
-                self.done.insert(step);
+                self.completed_steps.insert(step);
             }
             _ => {}
         }

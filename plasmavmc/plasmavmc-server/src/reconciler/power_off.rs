@@ -1,9 +1,9 @@
-//! Records that a guest has powered itself off. So it is off for everybody, and not only for
-//! the machine that has seen it.
+//! Records in the store that a guest has powered itself off, so that the whole cluster sees the instance as
+//! off, not only its node.
 
 use photon_records::{Change, CommitError, Transaction, TransactionRunner, unix_ms};
 
-use super::job::Tools;
+use super::job::NodeServices;
 use crate::{
     metadata::{
         keys::{self, Kind},
@@ -12,16 +12,16 @@ use crate::{
     plan::Instance,
 };
 
-/// An instance is off, unless something else was wanted since.
-struct SayOff<'a> {
+/// Sets an instance's desired power state to off, unless its generation has changed.
+struct RecordPowerOff<'a> {
     key: String,
-    /// What was wanted when the guest ended.
+    /// The instance's generation when the guest exited.
     generation: u64,
     author: &'a str,
 }
 
-impl Change for SayOff<'_> {
-    type Made = ();
+impl Change for RecordPowerOff<'_> {
+    type Output = ();
     type Error = CommitError;
 
     async fn decide(&self, transaction: &mut Transaction<'_>) -> Result<(), CommitError> {
@@ -31,16 +31,17 @@ impl Change for SayOff<'_> {
         if record.generation != self.generation || record.is_going || record.power == Power::Off {
             return Ok(());
         }
-        let (updated_unix_ms, updated_by) = (unix_ms(), self.author.to_owned());
+        let updated_unix_ms = unix_ms();
+        let updated_by = self.author.to_owned();
         let stamp = Stamp { updated_unix_ms, updated_by, ..record.stamp };
         let record = InstanceRecord { power: Power::Off, stamp, ..record };
         transaction.replace(self.key.clone(), version, &record)
     }
 }
 
-impl Tools {
-    pub(super) async fn say_off(&self, instance: &Instance) -> Result<(), CommitError> {
-        let change = SayOff {
+impl NodeServices {
+    pub(super) async fn record_power_off(&self, instance: &Instance) -> Result<(), CommitError> {
+        let change = RecordPowerOff {
             key: keys::object(Kind::Instance, instance.project(), instance.id),
             generation: instance.record().generation,
             author: &self.author.name,

@@ -1,4 +1,4 @@
-//! A guest that runs, and how it has ended before. Pure.
+//! The state of a running guest, and its crash history. This module does no I/O.
 
 use std::{
     collections::BTreeSet,
@@ -10,72 +10,72 @@ use uuid::Uuid;
 use super::steps::Step;
 use crate::{hypervisor::GuestSpec, metadata::records::InstanceRecord, plan::Instance};
 
-/// Between the second crash in a row and the next start. After each further one, it is twice as long.
-const CRASH_PAUSE: Duration = Duration::from_secs(1);
+/// The restart delay after the second consecutive crash. It doubles with each further crash.
+const CRASH_BACKOFF_BASE: Duration = Duration::from_secs(1);
 
-/// A guest that runs.
+/// The observed state of a running guest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) epoch: u64,
     pub(super) restarts: u64,
     pub(super) is_paused: bool,
-    /// It ends with the machine's lease.
+    /// Whether the guest is killed when the node's lease expires.
     pub(super) is_leased: bool,
-    /// It has done nothing yet.
-    pub(super) stands: bool,
-    /// Nor is there anything on its disks that their copies do not have.
+    /// Whether the guest was started paused and has not executed anything yet.
+    pub(super) has_never_run: bool,
+    /// Whether the guest has never run and its disks are identical to their replicas.
     pub(super) is_fresh: bool,
     pub(super) disks: BTreeSet<Uuid>,
     pub(super) nics: BTreeSet<Uuid>,
-    pub(super) since: Instant,
-    /// It was asked to switch itself off.
+    pub(super) started_at: Instant,
+    /// Set once a graceful shutdown has been requested.
     pub(super) stop: Option<Stop>,
-    /// The image in its CD drive, if it has a drive.
+    /// The image in the CD drive. The outer `None` means that the guest has no drive.
     pub(super) cdrom: Option<Option<Uuid>>,
-    /// The migration whose commit it waits for.
+    /// The migration that must be committed before this incoming guest may run.
     pub(super) awaited_migration: Option<Uuid>,
-    /// Another node may have taken it over.
+    /// Whether another node may already have taken the guest over.
     pub(super) is_departing: bool,
-    /// As of the last look.
+    /// Whether the guest had an I/O error when it was last polled.
     pub(super) has_io_error: bool,
     pub(super) is_unbootable: bool,
 }
 
-/// When a guest was asked to switch itself off.
+/// A graceful shutdown in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stop {
-    /// What was wanted then.
+    /// The generation that requested the shutdown.
     pub(super) generation: u64,
-    pub(super) since: Instant,
-    /// The last time.
-    pub(super) pressed: Instant,
+    pub(super) requested_at: Instant,
+    /// When the power button was last pressed.
+    pub(super) last_pressed_at: Instant,
 }
 
-/// A guest that has ended and should not have.
+/// An unexpected guest exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Crash {
-    /// What was wanted then.
+    /// The instance's generation at the time of the crash.
     pub(super) generation: u64,
-    /// How often in a row.
+    /// The number of consecutive crashes.
     pub(super) count: u32,
     pub(super) at: Instant,
-    pub(super) why: String,
+    pub(super) reason: String,
 }
 
 impl Run {
-    pub(super) fn new(order: &GuestSpec, is_paused: bool, now: Instant) -> Self {
+    pub(super) fn new(spec: &GuestSpec, is_paused: bool, now: Instant) -> Self {
         Self {
-            epoch: order.epoch,
-            restarts: order.restarts,
+            epoch: spec.epoch,
+            restarts: spec.restarts,
             is_paused,
-            is_leased: order.is_leased,
-            stands: false,
+            is_leased: spec.is_leased,
+            has_never_run: false,
             is_fresh: false,
-            disks: order.disks.iter().map(|disk| disk.id).collect(),
-            nics: order.nics.iter().map(|nic| nic.port).collect(),
-            since: now,
+            disks: spec.disks.iter().map(|disk| disk.id).collect(),
+            nics: spec.nics.iter().map(|nic| nic.port).collect(),
+            started_at: now,
             stop: None,
-            cdrom: order.hardware.as_ref().map(|_| order.cdrom.as_ref().map(|(image, _)| *image)),
+            cdrom: spec.hardware.as_ref().map(|_| spec.cdrom.as_ref().map(|(image, _)| *image)),
             awaited_migration: None,
             is_departing: false,
             has_io_error: false,
@@ -83,23 +83,25 @@ impl Run {
         }
     }
 
-    fn go_on(&mut self) {
-        (self.is_paused, self.stands, self.is_fresh) = (false, false, false);
+    fn mark_resumed(&mut self) {
+        self.is_paused = false;
+        self.has_never_run = false;
+        self.is_fresh = false;
     }
 
-    /// A step was done.
-    pub(super) fn after(&mut self, step: Step, instance: Option<&Instance>, now: Instant) {
+    /// Applies the effects of a completed step.
+    pub(super) fn apply_step(&mut self, step: Step, instance: Option<&Instance>, now: Instant) {
         match step {
             Step::Pause => self.is_paused = true,
             Step::ChangeCdrom(image) => self.cdrom = Some(image),
-            Step::Resume => self.go_on(),
+            Step::Resume => self.mark_resumed(),
             Step::PressPowerButton => {
-                // It has to run to hear that.
-                self.go_on();
+                // This step resumes a paused guest so that it can handle the button press.
+                self.mark_resumed();
                 let generation = instance.map_or(0, |instance| instance.record().generation);
-                let before = self.stop.filter(|stop| stop.generation == generation);
-                let since = before.map_or(now, |stop| stop.since);
-                self.stop = Some(Stop { generation, since, pressed: now });
+                let previous = self.stop.filter(|stop| stop.generation == generation);
+                let requested_at = previous.map_or(now, |stop| stop.requested_at);
+                self.stop = Some(Stop { generation, requested_at, last_pressed_at: now });
             }
             Step::AddDisk(id) => {
                 self.disks.insert(id);
@@ -119,20 +121,20 @@ impl Run {
 }
 
 impl Stop {
-    /// How long the guest may still take.
-    pub(super) fn left(&self, record: &InstanceRecord, now: Instant) -> Duration {
-        let patience = Duration::from_secs(record.patience_s.into());
-        patience.saturating_sub(now.saturating_duration_since(self.since))
+    /// Returns the time left until the guest is powered off by force.
+    pub(super) fn remaining(&self, record: &InstanceRecord, now: Instant) -> Duration {
+        let timeout = Duration::from_secs(record.patience_s.into());
+        timeout.saturating_sub(now.saturating_duration_since(self.requested_at))
     }
 }
 
 impl Crash {
-    /// How long it still is until the next start, unless something else is wanted by now.
-    pub(super) fn left(&self, generation: u64, now: Instant) -> Duration {
+    /// Returns the time left until the next start. Zero if the generation has changed since the crash.
+    pub(super) fn remaining_backoff(&self, generation: u64, now: Instant) -> Duration {
         let Some(doublings) = self.count.checked_sub(2).filter(|_| self.generation == generation) else {
             return Duration::ZERO;
         };
-        let pause = CRASH_PAUSE.saturating_mul(2_u32.saturating_pow(doublings));
-        pause.saturating_sub(now.saturating_duration_since(self.at))
+        let delay = CRASH_BACKOFF_BASE.saturating_mul(2_u32.saturating_pow(doublings));
+        delay.saturating_sub(now.saturating_duration_since(self.at))
     }
 }

@@ -1,7 +1,7 @@
-//! Plans an instance's next steps from its desired and observed state. Pure.
+//! Plans an instance's next steps from its desired and observed state. This module does no I/O.
 //!
-//! Steps that are said together do not depend on each other, and are done at the same time. What concerns the disks as they are now comes
-//! first; whoever is to go off goes before anything else of it changes.
+//! Steps that are returned together are independent and run concurrently. Steps that concern the disks'
+//! current content come first. A guest that must stop is stopped before any other change is applied.
 
 mod moves;
 mod ready;
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use self::{
-    ready::{disks, has_grown, preparations, unplugs},
-    snapshots::{restore, snapshots},
+    ready::{disk_steps, may_need_resize, preparation_steps, unplug_steps},
+    snapshots::{pending_restore, snapshot_steps},
 };
 use super::{observed::ObservedState, run::Run};
 use crate::{
@@ -21,27 +21,27 @@ use crate::{
     plan::Instance,
 };
 
-/// Between two times that a guest is asked to switch itself off. It may not have listened yet.
-const PRESS_EVERY: Duration = Duration::from_secs(1);
-/// Between two looks at whether the machine has its lease.
-const LEASE_EVERY: Duration = Duration::from_millis(500);
-/// A guest that has crashed so often, each time soon after its start, is not started again.
+/// Interval between power button presses. The guest may not have been ready to handle an earlier one.
+const POWER_BUTTON_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks of whether the node holds its lease.
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A guest is not restarted after this many consecutive crashes, each soon after its start.
 pub(super) const CRASHES_MAX: u32 = 5;
 
-/// Something that can be done.
+/// One reconciliation action. The variant names appear in logs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Step {
-    /// Find out whether a guest runs.
+    /// Check whether a guest is already running, and adopt it.
     Find,
-    /// Get the file of a volume ready, and what that is made of.
+    /// Prepare a volume's file, fetching its image or backup if needed.
     Disk(Uuid),
-    /// Get the kernel ready that it boots.
+    /// Fetch the kernel to boot.
     Kernel(Uuid),
-    /// Plug a port in.
+    /// Plug in a port.
     Port(Uuid),
-    /// Write down what the guest is told.
+    /// Build the seed disk with the first-boot configuration.
     Seed,
-    /// Say whether the guest ends with the machine's lease, as its owner wants.
+    /// Record whether the guest is tied to the node's lease, to match the instance's `recovers` setting.
     SettleLease,
     Start,
     PressPowerButton,
@@ -51,67 +51,69 @@ pub(super) enum Step {
     AddDisk(Uuid),
     RemoveDisk(Uuid),
     GrowDisk(Uuid),
-    /// Have the copy of a disk get what the guest writes. It is as the disk is.
+    /// Start mirroring the guest's writes to a replica that is identical to the disk.
     JoinCopy(Uuid),
-    /// Give it up, as it does not get what the guest writes.
+    /// Mark a replica as out of sync and detach it.
     PartCopy(Uuid),
-    /// Begin to fill a new one.
+    /// Start synchronizing a new replica.
     FillCopy(Uuid),
-    /// Have one count that is filled.
+    /// Record a fully synchronized replica as in sync.
     CountCopy(Uuid),
     AddNic(Uuid),
     RemoveNic(Uuid),
-    /// Take a port out that the instance does not have any more.
+    /// Unplug a port that the instance no longer has.
     Unplug(Uuid),
     TakeSnapshot(Uuid),
-    /// Say how that went.
+    /// Record a snapshot's outcome in the store.
     EndSnapshot(Uuid),
-    /// Take a snapshot out of the disks.
+    /// Delete a snapshot from the disks.
     DropSnapshot(Uuid),
+    /// Delete a snapshot's record.
     ForgetSnapshot(Uuid),
-    /// Find out whether all disks have the snapshot that they are to go back to. If not, the order is dropped.
+    /// Check that all disks contain the snapshot to restore. If not, the restore request is rejected.
     CheckRestore(Uuid),
-    /// Take the disks back to a snapshot.
+    /// Restore the disks to a snapshot.
     Restore(Uuid),
-    /// Fetch the image for its CD drive.
+    /// Fetch the image for the CD drive.
     Iso(Uuid),
     ChangeCdrom(Option<Uuid>),
-    /// Say that no guest has a volume any more that is being detached.
+    /// Record that no guest uses a detaching volume any more.
     ReleaseVolume(Uuid),
-    /// Copy the snapshots of a disk to the destination, for the order of this generation.
+    /// Copy a disk's snapshots to the destination, for the move requested at the given generation.
     SendSnapshots(Uuid, u64),
-    /// Copy the guest's memory to the destination, and try to commit that it is there.
+    /// Copy the guest's memory to the destination, and try to commit the move.
     Migrate,
-    /// Find out for good whether that was committed.
+    /// Resolve a move whose commit has an unknown outcome, rolling it back if it was not committed.
     SettleMigration,
-    /// Let a guest run whose memory has arrived.
+    /// Resume an incoming guest whose memory has arrived.
     Activate,
-    /// Say that it is at its destination.
+    /// Reassign a stopped instance to its destination.
     Arrive,
     DeletePorts,
-    /// Have nobody use a volume any more, and delete what the instance has left in it, unless that ends with the instance.
+    /// Stop using a volume. Unless it is deleted with the instance, delete the instance's snapshots from it.
     LeaveDisk(Uuid),
-    /// Forget its folder and its user.
+    /// Delete the guest's directory and release its UID.
     ForgetGuest,
-    /// Take its records away.
+    /// Delete the instance's records.
     ForgetInstance,
 }
 
-/// What comes next.
+/// The planner's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Next {
-    /// All of this, at the same time.
+    /// Run these steps concurrently.
     Do(Vec<Step>),
-    /// Nothing for so long, unless something happens.
+    /// Wait for this long, or until the next event.
     Wait(Duration),
-    /// Everything is as it is wanted, or as good as it gets.
+    /// The desired state is reached, or nothing more can be done.
     Settled,
-    /// Nothing is left of it here.
-    Over,
+    /// Nothing of the instance is left on this node.
+    Removed,
 }
 
 impl Step {
-    /// Whether it can be broken off at any time, and begun again later. It may take minutes.
+    /// Returns whether the step can be cancelled at any point and restarted later. Such a step may take
+    /// minutes.
     pub(super) fn is_preparation(self) -> bool {
         matches!(
             self,
@@ -126,137 +128,139 @@ impl Step {
     }
 }
 
-/// What is to be done for an instance; `None`: it is not, or not any more, one of this machine.
+/// Plans the next steps. `instance` is `None` if the instance is not assigned to this node.
 pub(super) fn next(instance: Option<&Instance>, observed: &ObservedState, now: Instant) -> Next {
-    if observed.is_unsure {
-        return one(Step::Find);
+    if observed.is_guest_unknown {
+        return single(Step::Find);
     }
-    let Some(instance) = instance else { return leave(observed) };
+    let Some(instance) = instance else { return plan_cleanup(observed) };
     let record = instance.record();
     let is_checked = record.restore.is_some_and(|restore| observed.checked_restore == Some(restore.count));
     let is_ending = record.is_going || observed.run.as_ref().is_some_and(|run| run.epoch != record.epoch);
-    if let Some(snapshot) = restore(instance, observed).filter(|_| !is_checked && !is_ending) {
-        return one(Step::CheckRestore(snapshot));
+    if let Some(snapshot) = pending_restore(instance, observed).filter(|_| !is_checked && !is_ending) {
+        return single(Step::CheckRestore(snapshot));
     }
     let is_released =
         |id: &&Uuid| !is_ending && observed.run.as_ref().is_none_or(|run| !run.disks.contains(id));
     if let Some(volume) = record.detaching.iter().find(is_released) {
-        return one(Step::ReleaseVolume(*volume));
+        return single(Step::ReleaseVolume(*volume));
     }
     match &observed.run {
-        Some(run) if record.is_going || run.epoch != record.epoch => one(Step::SwitchOff),
-        None if record.is_going => delete(instance, observed),
-        Some(run) if run.is_departing => one(Step::SettleMigration),
-        Some(run) if run.awaited_migration.is_some() => moves::activate(record, observed, run),
-        Some(run) if record.destination.is_some() => moves::depart(instance, observed, run, now),
-        None if record.destination.is_some() => moves::arrive(instance, observed),
-        Some(run) => change(instance, observed, run, now),
-        None => begin(instance, observed, now),
+        Some(run) if record.is_going || run.epoch != record.epoch => single(Step::SwitchOff),
+        None if record.is_going => plan_deletion(instance, observed),
+        Some(run) if run.is_departing => single(Step::SettleMigration),
+        Some(run) if run.awaited_migration.is_some() => moves::plan_activation(record, observed, run),
+        Some(run) if record.destination.is_some() => moves::plan_running_move(instance, observed, run, now),
+        None if record.destination.is_some() => moves::plan_stopped_move(instance, observed),
+        Some(run) => plan_running(instance, observed, run, now),
+        None => plan_stopped(instance, observed, now),
     }
 }
 
-/// The image that an instance boots without a disk.
-pub(super) fn kernel(instance: &Instance) -> Option<Uuid> {
+/// Returns the instance's image if it is a directly booted kernel.
+pub(super) fn kernel_image(instance: &Instance) -> Option<Uuid> {
     let record = instance.record();
     let image = record.image?;
-    // Of an image that is gone, the disks say whether it was one.
-    let is_kernel =
-        instance.images.get(&image).map_or(record.disks.is_empty(), |known| known.format == Format::Kernel);
+    // If the image's record is missing, assume a kernel if the instance has no disks.
+    let is_kernel = instance
+        .images
+        .get(&image)
+        .map_or(record.disks.is_empty(), |image_record| image_record.format == Format::Kernel);
     is_kernel.then_some(image)
 }
 
-/// Whether the guest has switched itself off, and nobody has said since that it is to run.
-pub(super) fn is_at_rest(record: &InstanceRecord, observed: &ObservedState) -> bool {
-    observed.past.rests_at == Some(record.generation)
+/// Returns whether the guest powered itself off and the desired state has not changed since.
+pub(super) fn has_powered_itself_off(record: &InstanceRecord, observed: &ObservedState) -> bool {
+    observed.history.rests_at == Some(record.generation)
 }
 
-/// Whether it does not help to start the guest again.
-pub(super) fn is_hopeless(record: &InstanceRecord, observed: &ObservedState) -> bool {
+/// Returns whether the guest has crashed too often to be restarted.
+pub(super) fn is_crash_looping(record: &InstanceRecord, observed: &ObservedState) -> bool {
     let crash = observed.crash.as_ref().filter(|crash| crash.generation == record.generation);
     crash.is_some_and(|crash| crash.count >= CRASHES_MAX)
 }
 
-fn one(step: Step) -> Next {
+fn single(step: Step) -> Next {
     Next::Do(vec![step])
 }
 
-fn all(steps: Vec<Step>) -> Option<Next> {
+fn batch(steps: Vec<Step>) -> Option<Next> {
     (!steps.is_empty()).then_some(Next::Do(steps))
 }
 
-/// The instance is elsewhere, or nowhere.
-fn leave(observed: &ObservedState) -> Next {
+/// Plans for an instance that has moved to another node or no longer exists.
+fn plan_cleanup(observed: &ObservedState) -> Next {
     if observed.run.is_some() {
-        one(Step::SwitchOff)
-    } else if observed.done.contains(&Step::ForgetGuest) {
-        Next::Over
+        single(Step::SwitchOff)
+    } else if observed.completed_steps.contains(&Step::ForgetGuest) {
+        Next::Removed
     } else {
-        one(Step::ForgetGuest)
+        single(Step::ForgetGuest)
     }
 }
 
-/// The instance is being deleted, and is off.
-fn delete(instance: &Instance, observed: &ObservedState) -> Next {
+/// Plans for a stopped instance that is being deleted.
+fn plan_deletion(instance: &Instance, observed: &ObservedState) -> Next {
     let disks = instance.record().disks.iter().map(|disk| Step::LeaveDisk(disk.volume));
     let steps = disks.chain([Step::DeletePorts, Step::ForgetGuest]);
-    let last = match observed.done.contains(&Step::ForgetInstance) {
-        true => Next::Over,
-        false => one(Step::ForgetInstance),
+    let last = match observed.completed_steps.contains(&Step::ForgetInstance) {
+        true => Next::Removed,
+        false => single(Step::ForgetInstance),
     };
-    all(steps.filter(|step| !observed.done.contains(step)).collect()).unwrap_or(last)
+    batch(steps.filter(|step| !observed.completed_steps.contains(step)).collect()).unwrap_or(last)
 }
 
-/// The guest runs.
-fn change(instance: &Instance, observed: &ObservedState, run: &Run, now: Instant) -> Next {
+/// Plans for an instance whose guest is running.
+fn plan_running(instance: &Instance, observed: &ObservedState, run: &Run, now: Instant) -> Next {
     let record = instance.record();
-    if let Some(steps) = all(observed.copies.urgent(instance, run)) {
+    if let Some(steps) = batch(observed.replication.blocking_steps(instance, run)) {
         return steps;
     }
-    if let Some(steps) = all(snapshots(instance, observed)) {
+    if let Some(steps) = batch(snapshot_steps(instance, observed)) {
         return steps;
     }
-    let is_restarted = run.restarts != record.restarts;
-    if record.power == Power::Off || is_restarted || restore(instance, observed).is_some() {
-        return stop(instance, observed, run, now);
+    let needs_restart = run.restarts != record.restarts;
+    if record.power == Power::Off || needs_restart || pending_restore(instance, observed).is_some() {
+        return plan_shutdown(instance, observed, run, now);
     }
     if run.is_leased && !record.recovers {
-        return one(Step::SettleLease);
+        return single(Step::SettleLease);
     }
     match (record.power, run.is_paused) {
-        (Power::Running, true) => one(Step::Resume),
-        (Power::Paused, false) => one(Step::Pause),
-        _ => all(changes(instance, observed, run)).unwrap_or(Next::Settled),
+        (Power::Running, true) => single(Step::Resume),
+        (Power::Paused, false) => single(Step::Pause),
+        _ => batch(hotplug_steps(instance, observed, run)).unwrap_or(Next::Settled),
     }
 }
 
-/// The guest is to end: it is asked again and again, and then not asked any more.
-fn stop(instance: &Instance, observed: &ObservedState, run: &Run, now: Instant) -> Next {
+/// Plans a shutdown: presses the power button repeatedly, then powers off when the timeout expires.
+fn plan_shutdown(instance: &Instance, observed: &ObservedState, run: &Run, now: Instant) -> Next {
     let record = instance.record();
-    // Nothing stays of what it would still write to disks that are taken back.
-    if record.patience_s == 0 || run.stands || restore(instance, observed).is_some() {
-        return one(Step::SwitchOff);
+    // A restore discards whatever the guest would still write, so it needs no graceful shutdown.
+    if record.patience_s == 0 || run.has_never_run || pending_restore(instance, observed).is_some() {
+        return single(Step::SwitchOff);
     }
     let Some(stop) = run.stop.filter(|stop| stop.generation == record.generation) else {
-        return one(Step::PressPowerButton);
+        return single(Step::PressPowerButton);
     };
-    let left = stop.left(record, now);
-    let pressed = now.saturating_duration_since(stop.pressed);
-    if left.is_zero() {
-        one(Step::SwitchOff)
-    } else if pressed >= PRESS_EVERY {
-        one(Step::PressPowerButton)
+    let remaining = stop.remaining(record, now);
+    let since_last_press = now.saturating_duration_since(stop.last_pressed_at);
+    if remaining.is_zero() {
+        single(Step::SwitchOff)
+    } else if since_last_press >= POWER_BUTTON_INTERVAL {
+        single(Step::PressPowerButton)
     } else {
-        Next::Wait(left.min(PRESS_EVERY.saturating_sub(pressed)))
+        Next::Wait(remaining.min(POWER_BUTTON_INTERVAL.saturating_sub(since_last_press)))
     }
 }
 
-/// What a guest that runs has, and is not to have, and the other way round.
-fn changes(instance: &Instance, observed: &ObservedState, run: &Run) -> Vec<Step> {
+/// Returns the steps that make a running guest's devices match its record.
+fn hotplug_steps(instance: &Instance, observed: &ObservedState, run: &Run) -> Vec<Step> {
     let record = instance.record();
     let mut steps = Vec::new();
     for id in record.disks.iter().map(|disk| disk.volume) {
         match (run.disks.contains(&id), observed.disks.contains_key(&id)) {
-            (true, _) if has_grown(instance, observed, id) => steps.push(Step::GrowDisk(id)),
+            (true, _) if may_need_resize(instance, observed, id) => steps.push(Step::GrowDisk(id)),
             (true, _) => {}
             (false, true) => steps.push(Step::AddDisk(id)),
             (false, false) => steps.push(Step::Disk(id)),
@@ -269,50 +273,55 @@ fn changes(instance: &Instance, observed: &ObservedState, run: &Run) -> Vec<Step
             (false, false) => steps.push(Step::Port(id)),
         }
     }
-    let is_wanted = |id: &&Uuid| record.disks.iter().any(|disk| disk.volume == **id);
-    steps.extend(run.disks.iter().filter(|id| !is_wanted(id)).map(|id| Step::RemoveDisk(*id)));
-    let is_wanted = |id: &&Uuid| record.nics.iter().any(|nic| nic.port == **id);
-    steps.extend(run.nics.iter().filter(|id| !is_wanted(id)).map(|id| Step::RemoveNic(*id)));
-    steps.extend(unplugs(record, observed));
+    let is_desired = |id: &&Uuid| record.disks.iter().any(|disk| disk.volume == **id);
+    steps.extend(run.disks.iter().filter(|id| !is_desired(id)).map(|id| Step::RemoveDisk(*id)));
+    let is_desired = |id: &&Uuid| record.nics.iter().any(|nic| nic.port == **id);
+    steps.extend(run.nics.iter().filter(|id| !is_desired(id)).map(|id| Step::RemoveNic(*id)));
+    steps.extend(unplug_steps(record, observed));
     if run.cdrom.is_some_and(|inserted| inserted != record.cdrom) {
-        steps.push(ready::iso(record, observed).unwrap_or(Step::ChangeCdrom(record.cdrom)));
+        steps.push(ready::iso_step(record, observed).unwrap_or(Step::ChangeCdrom(record.cdrom)));
     }
-    // Whatever takes long does not keep the guest from anything else.
-    let (preparing, quick): (Vec<Step>, Vec<Step>) =
-        steps.into_iter().partition(|step| step.is_preparation());
-    if quick.is_empty() { preparing } else { quick }
+    // Run quick steps first, so that slow preparations do not delay them.
+    let (slow, quick): (Vec<Step>, Vec<Step>) = steps.into_iter().partition(|step| step.is_preparation());
+    if quick.is_empty() { slow } else { quick }
 }
 
-/// No guest runs.
-fn begin(instance: &Instance, observed: &ObservedState, now: Instant) -> Next {
+/// Plans for an instance that has no running guest.
+fn plan_stopped(instance: &Instance, observed: &ObservedState, now: Instant) -> Next {
     let record = instance.record();
     if observed.is_leased(record) != record.recovers {
-        return one(Step::SettleLease);
+        return single(Step::SettleLease);
     }
-    let (snapshots, restore) = (snapshots(instance, observed), restore(instance, observed));
+    let snapshots = snapshot_steps(instance, observed);
+    let restore = pending_restore(instance, observed);
     if !snapshots.is_empty() || restore.is_some() {
         let restores = restore.map(Step::Restore).into_iter().collect();
         let steps = if snapshots.is_empty() { restores } else { snapshots };
-        return all(disks(instance, observed)).unwrap_or(Next::Do(steps));
+        return batch(disk_steps(instance, observed)).unwrap_or(Next::Do(steps));
     }
-    if record.power == Power::Off || is_at_rest(record, observed) || is_hopeless(record, observed) {
-        // A backup may be deleted before the instance is started.
-        let is_restored = instance.volumes.values().any(|volume| volume.backup.is_some());
-        return all(unplugs(record, observed)
-            .chain(disks(instance, observed).into_iter().filter(|_| is_restored))
-            .collect())
-        .unwrap_or(Next::Settled);
+    if record.power == Power::Off
+        || has_powered_itself_off(record, observed)
+        || is_crash_looping(record, observed)
+    {
+        // Restore disks from their backup now, because it may be deleted before the instance starts.
+        let is_from_backup = instance.volumes.values().any(|volume| volume.backup.is_some());
+        let backup_restores = disk_steps(instance, observed).into_iter().filter(|_| is_from_backup);
+        let steps = unplug_steps(record, observed).chain(backup_restores).collect();
+        return batch(steps).unwrap_or(Next::Settled);
     }
-    if let Some(steps) = all(preparations(instance, observed)) {
+    if let Some(steps) = batch(preparation_steps(instance, observed)) {
         return steps;
     }
-    let pause = observed.crash.as_ref().map_or(Duration::ZERO, |crash| crash.left(record.generation, now));
-    if !pause.is_zero() {
-        Next::Wait(pause)
+    let delay = observed
+        .crash
+        .as_ref()
+        .map_or(Duration::ZERO, |crash| crash.remaining_backoff(record.generation, now));
+    if !delay.is_zero() {
+        Next::Wait(delay)
     } else if record.recovers && !observed.holds_lease {
-        Next::Wait(LEASE_EVERY)
+        Next::Wait(LEASE_POLL_INTERVAL)
     } else {
-        one(Step::Start)
+        single(Step::Start)
     }
 }
 

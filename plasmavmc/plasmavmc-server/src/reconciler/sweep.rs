@@ -1,7 +1,7 @@
-//! Deletes the files of volumes as it was ordered, and finds what is left of instances that are not there any more: deleted while the machine was
-//! away, or never come to be.
+//! Garbage collection. Deletes volume files on request, and finds leftovers of instances that were deleted
+//! while this node was down or whose creation never finished.
 //!
-//! Nothing goes because a copy of the records does not have it: the store itself has to say so.
+//! Nothing is deleted only because the cached records lack it: the store itself must confirm that.
 
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
@@ -13,9 +13,9 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{backoff::Failure, job::Tools};
+use super::{backoff::Failure, job::NodeServices};
 use crate::{
-    copies::Released,
+    copies::ReleaseTimes,
     deletions,
     metadata::{
         ServiceStore,
@@ -24,49 +24,58 @@ use crate::{
     plan::Plan,
 };
 
-/// Between two looks at everything. A port without an instance may be as old.
-const SWEEP_EVERY: Duration = Duration::from_millis(SWEEP_EVERY_MS);
-const SWEEP_EVERY_MS: u64 = 600 * 1_000;
-/// Between two looks at the trash, and for orphans.
-const REVIEW_EVERY: Duration = Duration::from_secs(5);
-/// So long after its order, others finish a deletion whose machine is dead. One that only starts again is back by then.
-const DELETED_WITHIN_MS: u64 = 3_600 * 1_000;
-/// So many looks after an image was used the last time, it goes.
-const IMAGES_STAY: u32 = 6;
+/// Interval between full sweeps. Also the minimum age at which a port without an instance is deleted.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(SWEEP_INTERVAL_MS);
+const SWEEP_INTERVAL_MS: u64 = 600 * 1_000;
+/// Interval between checks of the trash and for orphans.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
+/// Other nodes finish a dead node's deletion this long after it was requested. A node that is only rebooting
+/// returns sooner.
+const DELETION_TAKEOVER_DELAY_MS: u64 = 3_600 * 1_000;
+/// A cached image is evicted after this many sweeps without use.
+const IMAGE_RETENTION_SWEEPS: u32 = 6;
 
-/// Looks for what is left.
+/// The node's garbage collector.
 pub(super) struct Sweeper {
-    tools: Arc<Tools>,
+    services: Arc<NodeServices>,
     plans: watch::Receiver<Arc<Plan>>,
-    /// Who gets the instances that were found and are not in the plan.
+    /// Passes instances that have local state but are not in the plan to the workers.
     strays: mpsc::Sender<BTreeSet<Uuid>>,
-    /// Images that were used since the last ones have gone.
-    images: BTreeSet<Uuid>,
-    looks: u32,
-    /// Volumes that nobody knows. The log has them already.
-    unknown: BTreeSet<Uuid>,
+    /// The images used since the last eviction.
+    used_images: BTreeSet<Uuid>,
+    sweep_count: u32,
+    /// Volumes without a record that have already been logged.
+    unknown_volumes: BTreeSet<Uuid>,
 }
 
 impl Sweeper {
     pub(super) fn new(
-        tools: Arc<Tools>,
+        services: Arc<NodeServices>,
         plans: watch::Receiver<Arc<Plan>>,
         strays: mpsc::Sender<BTreeSet<Uuid>>,
     ) -> Self {
-        Self { tools, plans, strays, images: BTreeSet::new(), looks: 0, unknown: BTreeSet::new() }
+        Self {
+            services,
+            plans,
+            strays,
+            used_images: BTreeSet::new(),
+            sweep_count: 0,
+            unknown_volumes: BTreeSet::new(),
+        }
     }
 
-    /// Goes on for as long as it is polled.
+    /// Runs until cancelled.
     pub(super) async fn run(mut self) {
-        self.tools.editor.store().opened().await;
+        self.services.editor.store().opened().await;
         drop(self.plans.wait_for(|plan| plan.version > Version::ABSENT).await);
-        let mut ticks = interval(SWEEP_EVERY);
+        let mut ticks = interval(SWEEP_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let (mut ordered, mut released, mut reviews) =
-            (BTreeSet::new(), Released::new(), interval(REVIEW_EVERY));
+        let mut seen_deletions = BTreeSet::new();
+        let mut released = ReleaseTimes::new();
+        let mut reviews = interval(REVIEW_INTERVAL);
         reviews.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let is_time = tokio::select! {
+            let is_sweep_due = tokio::select! {
                 _ = ticks.tick() => true,
                 _ = reviews.tick() => {
                     self.review(&mut released).await;
@@ -74,39 +83,43 @@ impl Sweeper {
                 }
                 changed = self.plans.changed() => match changed {
                     Ok(()) => false,
-                    Err(_ending) => return,
+                    Err(_closed) => return,
                 },
             };
             let plan = Arc::clone(&self.plans.borrow_and_update());
-            // What was deleted takes room until its files are gone.
-            if is_time || !plan.deletions.is_subset(&ordered) {
+            // Handle new deletions immediately, because a deleted volume uses space until its files are
+            // removed.
+            if is_sweep_due || !plan.deletions.is_subset(&seen_deletions) {
                 for id in &plan.deletions {
-                    self.note("volumes", self.tools.copies.discard(*id).await.map_err(Failure::from));
+                    self.log_failure(
+                        "volumes",
+                        self.services.copies.discard(*id).await.map_err(Failure::from),
+                    );
                 }
             }
-            ordered.clone_from(&plan.deletions);
-            if is_time {
-                self.note("instances", self.instances(&plan).await);
-                self.note("ports", self.ports().await);
-                self.note("instances of dead nodes", self.deletions().await);
-                let images = self.images(&plan).await;
-                self.note("images", images);
+            seen_deletions.clone_from(&plan.deletions);
+            if is_sweep_due {
+                self.log_failure("instances", self.sweep_instances(&plan).await);
+                self.log_failure("ports", self.sweep_ports().await);
+                self.log_failure("instances of dead nodes", self.finish_overdue_deletions().await);
+                let images = self.sweep_images(&plan).await;
+                self.log_failure("images", images);
             }
         }
     }
 
-    /// Looks after the trash, and for orphans.
-    async fn review(&mut self, released: &mut Released) {
-        self.note("trash", self.tools.copies.review_trash(released).await.map_err(Failure::from));
+    /// Processes the trash and checks for orphans.
+    async fn review(&mut self, released: &mut ReleaseTimes) {
+        self.log_failure("trash", self.services.copies.review_trash(released).await.map_err(Failure::from));
         let plan = Arc::clone(&self.plans.borrow());
-        self.note("incoming guests", self.tools.clear_incoming(&plan).await);
-        self.note("temporary snapshots", self.tools.clear_temporary_snapshots(&plan).await);
-        let unknown = self.unknown(&plan).await;
-        self.note("unknown volumes", unknown);
+        self.log_failure("incoming guests", self.services.clear_incoming(&plan).await);
+        self.log_failure("temporary snapshots", self.services.clear_temporary_snapshots(&plan).await);
+        let unknown = self.report_unknown_volumes(&plan).await;
+        self.log_failure("unknown volumes", unknown);
     }
 
-    fn note(&self, what: &str, swept: Result<(), Failure>) {
-        if let Err(Failure { why, .. }) = swept {
+    fn log_failure(&self, what: &str, result: Result<(), Failure>) {
+        if let Err(Failure { reason: why, .. }) = result {
             tracing::warn!(
                 what,
                 %why,
@@ -115,104 +128,109 @@ impl Sweeper {
         }
     }
 
-    /// Tells of volumes that have files here and no record, once of each. They stay, as somebody may need them.
-    async fn unknown(&mut self, plan: &Plan) -> Result<(), Failure> {
+    /// Logs each volume that has local files but no record, once. The files are kept because they may still
+    /// be needed.
+    async fn report_unknown_volumes(&mut self, plan: &Plan) -> Result<(), Failure> {
         let known = plan.volumes.keys().copied().collect();
-        let unknown = self.tools.copies.unknown(&known).await?;
-        for id in unknown.difference(&self.unknown) {
+        let unknown = self.services.copies.report_orphans(&known).await?;
+        for id in unknown.difference(&self.unknown_volumes) {
             tracing::warn!(volume = %id, "a volume has files here, but no record, and their deletion was not requested; see `photon vm orphan list`");
         }
-        self.tools.tally.found_unknown(unknown.len());
-        self.unknown = unknown;
+        self.services.metrics.set_unknown_volumes(unknown.len());
+        self.unknown_volumes = unknown;
         Ok(())
     }
 
-    /// Has somebody look after all instances of which there is something here, and which the plan does not have.
-    async fn instances(&self, plan: &Plan) -> Result<(), Failure> {
-        let mut found = self.tools.hypervisor.present().await?;
-        found.extend(self.tools.diary.all()?);
-        found.extend(ids(self.tools.editor.store(), &keys::guests(&self.tools.machine)).await?);
-        found.retain(|id| !plan.instances.contains_key(id) && !self.tools.templates.is_booting(*id));
-        found.retain(|id| !self.tools.hypervisor.is_incoming(*id));
-        if !found.is_empty() {
-            // Nobody is there any more when the process ends.
-            drop(self.strays.send(found).await);
+    /// Requests a worker for each instance that has state on this node but is not in the plan.
+    async fn sweep_instances(&self, plan: &Plan) -> Result<(), Failure> {
+        let mut strays = self.services.hypervisor.guest_ids().await?;
+        strays.extend(self.services.journal.instance_ids()?);
+        strays.extend(list_ids(self.services.editor.store(), &keys::guests(&self.services.node)).await?);
+        strays.retain(|id| !plan.instances.contains_key(id) && !self.services.templates.is_booting(*id));
+        strays.retain(|id| !self.services.hypervisor.is_incoming(*id));
+        if !strays.is_empty() {
+            // Sending fails only when the process is shutting down.
+            drop(self.strays.send(strays).await);
         }
         Ok(())
     }
 
-    /// Deletes images that nobody has used here for some time. What volumes go on from stays in any case.
-    async fn images(&mut self, plan: &Plan) -> Result<(), Failure> {
-        self.images.extend(plan.instances.values().flat_map(|instance| instance.images.keys().copied()));
-        self.images.extend(plan.templates.values().map(|mold| mold.template.image));
-        self.looks += 1;
-        if self.looks.is_multiple_of(IMAGES_STAY) {
-            // What a disk goes on from, its folder says. Where that is not mounted, it could be any of them.
+    /// Evicts cached images that have not been used recently. Backing images of volumes are always kept.
+    async fn sweep_images(&mut self, plan: &Plan) -> Result<(), Failure> {
+        self.used_images.extend(plan.instances.values().flat_map(|instance| instance.images.keys().copied()));
+        self.used_images.extend(plan.templates.values().map(|source| source.template.image));
+        self.sweep_count += 1;
+        if self.sweep_count.is_multiple_of(IMAGE_RETENTION_SWEEPS) {
+            // A volume's directory names its backing image. If that directory is not mounted, any image could
+            // be needed.
             for id in plan.volumes.keys() {
-                if self.tools.volumes.has_lost(*id)? {
+                if self.services.volumes.is_lost(*id)? {
                     return Ok(());
                 }
             }
-            self.tools.images.keep_only(&mem::take(&mut self.images)).await?;
+            self.services.images.evict_unused(&mem::take(&mut self.used_images)).await?;
         }
         Ok(())
     }
 
-    /// Deletes ports that were made for instances which have never come to be. The machines take turns.
-    async fn ports(&self) -> Result<(), Failure> {
+    /// Deletes the ports of instances whose creation never finished. Nodes take turns at this.
+    async fn sweep_ports(&self) -> Result<(), Failure> {
         if !self.has_turn().await? {
             return Ok(());
         }
-        let made = self.tools.networks.made_before(unix_ms().saturating_sub(SWEEP_EVERY_MS)).await?;
-        if made.is_empty() {
+        let candidates =
+            self.services.networks.ports_created_before(unix_ms().saturating_sub(SWEEP_INTERVAL_MS)).await?;
+        if candidates.is_empty() {
             return Ok(());
         }
-        let instances = ids(self.tools.editor.store(), &keys::all(Kind::Instance, None)).await?;
-        for left in made.iter().filter(|left| !instances.contains(&left.instance)) {
-            tracing::info!(instance = %left.instance, "a port goes, as its instance has never come to be");
-            self.tools.networks.clear(left).await?;
+        let instances =
+            list_ids(self.services.editor.store(), &keys::collection_prefix(Kind::Instance, None)).await?;
+        for port in candidates.iter().filter(|port| !instances.contains(&port.instance)) {
+            tracing::info!(instance = %port.instance, "a port goes, as its instance has never come to be");
+            self.services.networks.delete_orphan(port).await?;
         }
         Ok(())
     }
 
-    /// Finishes what dead machines were to delete long ago. The machines take turns.
-    async fn deletions(&self) -> Result<(), Failure> {
-        let Tools { editor, networks, author, .. } = &*self.tools;
+    /// Finishes the overdue deletions of dead nodes. Nodes take turns at this.
+    async fn finish_overdue_deletions(&self) -> Result<(), Failure> {
+        let NodeServices { editor, networks, author, .. } = &*self.services;
         let hosts = editor.hosts().all().await?;
-        let dead = hosts.iter().filter(|(_, host)| host.is_dead);
-        let dead: Vec<String> = dead.map(|(machine, _)| machine.clone()).collect();
-        if dead.is_empty() || !self.has_turn().await? {
+        let dead_nodes = hosts.iter().filter(|(_, host)| host.is_dead);
+        let dead_nodes: Vec<String> = dead_nodes.map(|(node, _)| node.clone()).collect();
+        if dead_nodes.is_empty() || !self.has_turn().await? {
             return Ok(());
         }
-        let ordered_unix_ms = unix_ms().saturating_sub(DELETED_WITHIN_MS);
-        for machine in &dead {
-            deletions::finish((editor, networks), author, (machine, ordered_unix_ms)).await?;
+        let cutoff_unix_ms = unix_ms().saturating_sub(DELETION_TAKEOVER_DELAY_MS);
+        for node in &dead_nodes {
+            deletions::finish((editor, networks), author, (node, cutoff_unix_ms)).await?;
         }
         Ok(())
     }
 
-    /// Whether it is this machine that looks after what belongs to none.
+    /// Returns whether it is this node's turn to do the cluster-wide cleanup.
     async fn has_turn(&self) -> Result<bool, StoreError> {
-        let machines = names(self.tools.editor.store(), keys::MACHINES).await?;
-        Ok(is_turn(&machines, &self.tools.machine, unix_ms() / SWEEP_EVERY_MS))
+        let nodes = list_names(self.services.editor.store(), keys::NODES).await?;
+        Ok(is_turn(&nodes, &self.services.node, unix_ms() / SWEEP_INTERVAL_MS))
     }
 }
 
-/// Whether it is a machine's turn, of all that there are. One that is away misses its own.
-fn is_turn(machines: &[String], own: &str, turn: u64) -> bool {
-    let count = u64::try_from(machines.len()).unwrap_or(u64::MAX).max(1);
+/// Returns whether round-robin assigns `turn` to the given node. A node that is down misses its turn.
+fn is_turn(nodes: &[String], node: &str, turn: u64) -> bool {
+    let count = u64::try_from(nodes.len()).unwrap_or(u64::MAX).max(1);
     let index = usize::try_from(turn % count).unwrap_or_default();
-    machines.get(index).is_none_or(|name| name == own)
+    nodes.get(index).is_none_or(|name| name == node)
 }
 
-/// The last parts of all keys under a prefix.
-async fn names(store: &ServiceStore, prefix: &str) -> Result<Vec<String>, StoreError> {
+/// Returns the last segment of every key under `prefix`.
+async fn list_names(store: &ServiceStore, prefix: &str) -> Result<Vec<String>, StoreError> {
     let scan = Scan { value_bytes_max: Some(0), ..Scan::under(prefix) };
-    let (mut names, mut token) = (Vec::new(), None);
+    let mut names = Vec::new();
+    let mut token = None;
     loop {
         let Page { records, next, .. } = store.page(&scan, token.as_ref()).await?;
-        let last = |key: &str| key.rsplit('/').next().unwrap_or_default().to_owned();
-        names.extend(records.iter().map(|found| last(&found.key)));
+        let last_segment = |key: &str| key.rsplit('/').next().unwrap_or_default().to_owned();
+        names.extend(records.iter().map(|record| last_segment(&record.key)));
         token = next;
         if token.is_none() {
             return Ok(names);
@@ -220,9 +238,9 @@ async fn names(store: &ServiceStore, prefix: &str) -> Result<Vec<String>, StoreE
     }
 }
 
-/// The same of keys that end with ids.
-async fn ids(store: &ServiceStore, prefix: &str) -> Result<BTreeSet<Uuid>, StoreError> {
-    Ok(names(store, prefix).await?.iter().filter_map(|name| name.parse().ok()).collect())
+/// Returns the IDs at the end of the keys under `prefix`.
+async fn list_ids(store: &ServiceStore, prefix: &str) -> Result<BTreeSet<Uuid>, StoreError> {
+    Ok(list_names(store, prefix).await?.iter().filter_map(|name| name.parse().ok()).collect())
 }
 
 #[cfg(test)]
@@ -230,14 +248,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn machines_take_turns() {
-        let machines = ["a", "b", "c"].map(str::to_owned);
-        for own in &machines {
-            assert_eq!((0..6).filter(|turn| is_turn(&machines, own, *turn)).count(), 2);
+    fn nodes_take_turns() {
+        let nodes = ["a", "b", "c"].map(str::to_owned);
+        for node in &nodes {
+            assert_eq!((0..6).filter(|turn| is_turn(&nodes, node, *turn)).count(), 2);
         }
         for turn in 0..6 {
-            assert_eq!(machines.iter().filter(|own| is_turn(&machines, own, turn)).count(), 1);
-            assert!(is_turn(&[], "a", turn), "the only one may not have said yet that it is there");
+            assert_eq!(nodes.iter().filter(|node| is_turn(&nodes, node, turn)).count(), 1);
+            assert!(is_turn(&[], "a", turn), "a single node may not have registered yet");
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Templates that this machine has: `templates/<id>/` has what a guest was that has booted here, and instances go on from there.
+//! This node's templates. `templates/<id>/` holds the saved state of a guest that booted on this node, from
+//! which new instances resume.
 //!
-//! Nobody waits for one. An instance whose template is not here boots as all others do, and its machine makes the template meanwhile ([`Nursery`]). On
-//! the disk, a template takes no memory: it is read when an instance begins with it, and let go some time after the last one.
+//! No instance waits for a template. If its template is missing, it boots normally while the node builds the
+//! template in the background ([`TemplateBuilder`]). A template is loaded into memory when an instance needs
+//! it, and unloaded some time after its last use.
 
 mod builder;
 
@@ -16,43 +18,43 @@ use std::{
 use tokio::sync::{self, Notify, watch};
 use uuid::Uuid;
 
-pub(super) use self::builder::Nursery;
+pub(super) use self::builder::TemplateBuilder;
 use crate::{
     hypervisor::{Boot, Disk, Format, GuestSpec, Hypervisor, TEMPLATE_DISK, Template},
-    images::files::private_folder,
+    images::files::create_private_dir,
     plan::{Plan, TemplateSource},
 };
 
-/// A template stays in memory for so long after the last instance that has begun with it.
-const STAYS: Duration = Duration::from_secs(600);
+/// How long a template stays in memory after its last use.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// The templates of this machine. Clones are of the same.
+/// This node's templates. Clones share state.
 #[derive(Debug, Clone)]
-pub(super) struct Templates(Arc<Parts>);
+pub(super) struct Templates(Arc<TemplatesInner>);
 
 #[derive(Debug)]
-struct Parts {
-    folder: PathBuf,
+struct TemplatesInner {
+    dir: PathBuf,
     hypervisor: Hypervisor,
     plans: watch::Receiver<Arc<Plan>>,
-    /// Who holds it reads one.
-    turn: sync::Mutex<()>,
-    known: Mutex<Known>,
-    /// Somebody has asked for one that is not there.
-    asked: Notify,
+    /// Held while a template's files are read or replaced.
+    files_lock: sync::Mutex<()>,
+    state: Mutex<CacheState>,
+    /// Notified when a missing template is requested.
+    build_requested: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    /// Those in memory, and when they were needed last.
+struct CacheState {
+    /// The templates in memory, with the time of their last use.
     loaded: BTreeMap<Uuid, (Arc<Template>, Instant)>,
-    /// Those that were needed, and were not there.
+    /// Templates that were requested but are not on this node.
     missing: BTreeSet<Uuid>,
     /// The guest of each template that is being built.
     booting: BTreeMap<Uuid, Uuid>,
-    /// The templates that the disks of instances are copied from, until the instances are started.
-    begun: BTreeMap<Uuid, Arc<Template>>,
-    /// Instances that have booted, although they have templates.
+    /// The template that each instance's disk was copied from, kept until the instance starts.
+    reserved: BTreeMap<Uuid, Arc<Template>>,
+    /// Instances that booted normally although they have a template.
     booted: BTreeSet<Uuid>,
 }
 
@@ -62,88 +64,94 @@ impl Templates {
         hypervisor: Hypervisor,
         plans: watch::Receiver<Arc<Plan>>,
     ) -> io::Result<Self> {
-        let folder = data_dir.join("templates");
-        private_folder(&folder)?;
-        let (turn, known, asked) = (sync::Mutex::default(), Mutex::default(), Notify::new());
-        Ok(Self(Arc::new(Parts { folder, hypervisor, plans, turn, known, asked })))
+        let dir = data_dir.join("templates");
+        create_private_dir(&dir)?;
+        let files_lock = sync::Mutex::default();
+        let state = Mutex::default();
+        let build_requested = Notify::new();
+        Ok(Self(Arc::new(TemplatesInner { dir, hypervisor, plans, files_lock, state, build_requested })))
     }
 
-    /// A template, if this machine has it. If not, it will.
-    pub(super) async fn at_hand(&self, id: Uuid) -> Option<Arc<Template>> {
-        let _turn = self.0.turn.lock().await;
-        if let Some((template, used)) = self.known().loaded.get_mut(&id) {
-            *used = Instant::now();
+    /// Returns a template, loading it if needed. If this node does not have it, requests a build and returns
+    /// `None`.
+    pub(super) async fn load(&self, id: Uuid) -> Option<Arc<Template>> {
+        let _guard = self.0.files_lock.lock().await;
+        if let Some((template, last_used)) = self.state().loaded.get_mut(&id) {
+            *last_used = Instant::now();
             return Some(Arc::clone(template));
         }
-        let mold = self.0.plans.borrow().templates.get(&id).cloned()?;
-        let template = self.0.hypervisor.template(&order(&mold, None), &self.place(id)).await;
+        let source = self.0.plans.borrow().templates.get(&id).cloned()?;
+        let template =
+            self.0.hypervisor.load_template(&guest_spec(&source, None), &self.template_dir(id)).await;
         let template =
             template.inspect_err(|error| tracing::warn!(template = %id, %error, "a template cannot be read"));
         let Ok(Some(template)) = template else {
-            self.known().missing.insert(id);
-            self.0.asked.notify_one();
+            self.state().missing.insert(id);
+            self.0.build_requested.notify_one();
             return None;
         };
         let template = Arc::new(template);
-        self.known().loaded.insert(id, (Arc::clone(&template), Instant::now()));
+        self.state().loaded.insert(id, (Arc::clone(&template), Instant::now()));
         Some(template)
     }
 
-    /// Notes that the disk of an instance, which is about to be started, is that of a template.
-    pub(super) fn begin(&self, instance: Uuid, template: Arc<Template>) {
-        self.known().begun.insert(instance, template);
+    /// Records that the disk of an instance that is about to start was copied from `template`.
+    pub(super) fn reserve(&self, instance: Uuid, template: Arc<Template>) {
+        self.state().reserved.insert(instance, template);
     }
 
-    /// What a new instance goes on from, if this machine has that.
+    /// Returns the template that a new instance resumes from, if this node has it.
     pub(super) async fn take(&self, instance: Uuid, template: Uuid) -> Option<Arc<Template>> {
-        let begun = self.known().begun.remove(&instance);
-        match begun {
-            Some(begun) => Some(begun),
-            // If it has a disk, the instance would have that by now.
-            None => self.at_hand(template).await.filter(|template| !template.has_disk()),
+        let reserved = self.state().reserved.remove(&instance);
+        match reserved {
+            Some(reserved) => Some(reserved),
+            // A template with a disk is usable only if the instance's disk was copied from it.
+            None => self.load(template).await.filter(|template| !template.has_disk()),
         }
     }
 
-    /// An instance could not go on from a template. It may be of no use any more, and is looked at again.
-    pub(super) fn doubt(&self, template: Uuid) {
-        self.known().loaded.remove(&template);
+    /// Unloads a template after an instance failed to resume from it, so that its next use validates it
+    /// again.
+    pub(super) fn invalidate(&self, template: Uuid) {
+        self.state().loaded.remove(&template);
     }
 
-    /// Notes whether an instance has booted that would have begun with a template.
-    pub(super) fn note_boot(&self, instance: Uuid, has_booted: bool) {
-        let mut known = self.known();
-        known.booted.remove(&instance);
-        known.booted.extend(has_booted.then_some(instance));
+    /// Records whether an instance booted normally instead of resuming from its template.
+    pub(super) fn set_booted(&self, instance: Uuid, has_booted: bool) {
+        let mut state = self.state();
+        state.booted.remove(&instance);
+        state.booted.extend(has_booted.then_some(instance));
     }
 
     pub(super) fn has_booted(&self, instance: Uuid) -> bool {
-        self.known().booted.contains(&instance)
+        self.state().booted.contains(&instance)
     }
 
-    /// Whether this is no instance's guest, but one that becomes a template.
+    /// Returns whether `guest` belongs to a template build rather than to an instance.
     pub(super) fn is_booting(&self, guest: Uuid) -> bool {
-        self.known().booting.values().any(|booting| *booting == guest)
+        self.state().booting.values().any(|booting| *booting == guest)
     }
 
-    /// The instance is gone.
+    /// Drops the state kept for a removed instance.
     pub(super) fn forget(&self, instance: Uuid) {
-        let mut known = self.known();
-        known.begun.remove(&instance);
-        known.booted.remove(&instance);
+        let mut state = self.state();
+        state.reserved.remove(&instance);
+        state.booted.remove(&instance);
     }
 
-    fn place(&self, id: Uuid) -> PathBuf {
-        self.0.folder.join(id.to_string())
+    fn template_dir(&self, id: Uuid) -> PathBuf {
+        self.0.dir.join(id.to_string())
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // Every change is whole.
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, CacheState> {
+        // Ignore poisoning: no operation leaves the state half updated.
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// How the guest of a template is started. Without its files, it says what the guest would be like.
-fn order(
+/// Builds the spec of a template's guest. Without `files`, the spec has placeholder paths and only describes
+/// the guest.
+fn guest_spec(
     TemplateSource { template, image }: &TemplateSource,
     files: Option<(Boot, Option<Disk>)>,
 ) -> GuestSpec {

@@ -1,4 +1,5 @@
-//! Disks that leave this node: exports, images and moves of detached volumes. An instance's disks are read from a temporary snapshot.
+//! Disks that leave this node: exports, images and moves of detached volumes. An instance's disks are read
+//! from a temporary snapshot.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,10 +12,10 @@ use tokio::{
 use tonic::Status;
 use uuid::Uuid;
 
-use super::{Reconciler, backoff::Failure, claims::Claim, job::Tools};
+use super::{Reconciler, backoff::Failure, claims::Claim, job::NodeServices};
 use crate::{
     editor::{BeginVolumeMove, CreateTemporarySnapshot, DeleteSnapshot, EditError, EndVolumeMove, Stored},
-    images::files::room,
+    images::files::available_bytes,
     metadata::{
         keys::Kind,
         records::{ImageRecord, InstanceRecord, SnapshotRecord, SnapshotState, VolumeRecord},
@@ -25,12 +26,12 @@ use crate::{
 
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// A snapshot that is being read. If this is dropped, the next review deletes it.
+/// A snapshot that is being read. Once this is dropped, the sweeper deletes the snapshot.
 pub(super) struct TemporarySnapshot {
     pub(super) id: Uuid,
-    /// As it was when the snapshot became ready.
+    /// The instance at the time when the snapshot became ready.
     pub(super) instance: Arc<Instance>,
-    _held: (Option<Claim>, OwnedSemaphorePermit),
+    _guards: (Option<Claim>, OwnedSemaphorePermit),
 }
 
 impl Reconciler {
@@ -39,23 +40,26 @@ impl Reconciler {
         project: &str,
         instance: Uuid,
     ) -> Result<TemporarySnapshot, Status> {
-        let (tools, id) = (&self.tools, Uuid::now_v7());
-        let held = (tools.claims.take(id), tools.transfers.acquire(project).await?);
-        let (_, version) =
-            tools.editor.edit(project, &tools.author, &CreateTemporarySnapshot { id, instance }).await?;
-        let of = |plan: &Plan| {
-            plan.instances
-                .get(&instance)
-                .and_then(|found| Some((Arc::clone(found), Arc::clone(found.snapshots.get(&id)?))))
+        let services = &self.services;
+        let id = Uuid::now_v7();
+        let guards = (services.claims.try_claim(id), services.transfers.acquire(project).await?);
+        let (_, version) = services
+            .editor
+            .edit(project, &services.author, &CreateTemporarySnapshot { id, instance })
+            .await?;
+        let find_snapshot = |plan: &Plan| {
+            let planned = plan.instances.get(&instance)?;
+            let snapshot = planned.snapshots.get(&id)?;
+            Some((Arc::clone(planned), Arc::clone(snapshot)))
         };
         let is_settled = |plan: &Arc<Plan>| {
             plan.version >= version
-                && of(plan).is_none_or(|(_, snapshot)| snapshot.state != SnapshotState::Wanted)
+                && find_snapshot(plan).is_none_or(|(_, snapshot)| snapshot.state != SnapshotState::Wanted)
         };
         drop(timeout(SNAPSHOT_TIMEOUT, self.plans.clone().wait_for(is_settled)).await);
-        match of(&self.plan()) {
+        match find_snapshot(&self.plan()) {
             Some((instance, snapshot)) if snapshot.state == SnapshotState::Ready => {
-                Ok(TemporarySnapshot { id, instance, _held: held })
+                Ok(TemporarySnapshot { id, instance, _guards: guards })
             }
             Some((_, snapshot)) if snapshot.state == SnapshotState::Failed => {
                 Err(Status::failed_precondition(&snapshot.error))
@@ -66,21 +70,20 @@ impl Reconciler {
         }
     }
 
-    /// Deletes it, and fails if somebody else did so first: what was read from it may then be wrong.
+    /// Deletes the snapshot. Fails if it was already deleted, because the data read from it may then be
+    /// wrong.
     pub(super) async fn release_snapshot(&self, snapshot: &TemporarySnapshot) -> Result<(), Status> {
         let Stored::<SnapshotRecord> { project, id, version, record } =
-            self.tools.editor.find(Kind::Snapshot, snapshot.id).await?;
+            self.services.editor.find(Kind::Snapshot, snapshot.id).await?;
         if record.state != SnapshotState::Ready {
             return Err(Status::aborted("the snapshot was deleted while it was read"));
         }
-        self.tools
-            .editor
-            .edit(&project, &self.tools.author, &DeleteSnapshot { id, expected: version })
-            .await?;
+        let change = DeleteSnapshot { id, expected: version };
+        self.services.editor.edit(&project, &self.services.author, &change).await?;
         Ok(())
     }
 
-    /// Sends the chunks of a volume that have data.
+    /// Streams a volume's chunks that contain data.
     pub(crate) async fn export(
         &self,
         volume: &Stored<VolumeRecord>,
@@ -88,10 +91,10 @@ impl Reconciler {
     ) -> Result<(), Status> {
         let (snapshot, _permit) = match volume.record.instance {
             Some(instance) => (Some(self.take_snapshot(&volume.project, instance).await?), None),
-            None => (None, Some(self.tools.transfers.acquire(&volume.project).await?)),
+            None => (None, Some(self.services.transfers.acquire(&volume.project).await?)),
         };
         let mut disk =
-            self.tools.volumes.read(volume.id, snapshot.as_ref().map(|snapshot| snapshot.id)).await?;
+            self.services.volumes.read(volume.id, snapshot.as_ref().map(|snapshot| snapshot.id)).await?;
         for done_bytes in disk.offsets() {
             let data = disk.read(done_bytes).await?.unwrap_or_default();
             let update = TransferUpdate {
@@ -103,7 +106,7 @@ impl Reconciler {
             updates
                 .send(update)
                 .await
-                .map_err(|_gone| Status::cancelled("the export's reader has disconnected"))?;
+                .map_err(|_closed| Status::cancelled("the export's reader has disconnected"))?;
         }
         match &snapshot {
             Some(snapshot) => self.release_snapshot(snapshot).await,
@@ -118,25 +121,25 @@ impl Reconciler {
         (id, spec): (Uuid, &ImageSpec),
         progress: Progress<'_>,
     ) -> Result<ImageRecord, Status> {
-        let boot = instance
+        let boot_volume = instance
             .record
             .visible_disks()
             .next()
             .ok_or(EditError::Precondition("the instance has no disk"))?
             .volume;
         let snapshot = self.take_snapshot(&instance.project, instance.id).await?;
-        let mut disk = self.tools.volumes.read(boot, Some(snapshot.id)).await?;
-        let mut staged = self.tools.volumes.stage(id, disk.size_bytes).await?;
+        let mut disk = self.services.volumes.read(boot_volume, Some(snapshot.id)).await?;
+        let mut staged = self.services.volumes.stage(id, disk.size_bytes).await?;
         let file = staged.file().await?;
         for offset in disk.offsets() {
             if let Some(data) = disk.read(offset).await? {
-                room(&file)?;
+                available_bytes(&file)?;
                 staged.write(offset, &data).await?;
             }
             progress(offset, disk.size_bytes);
         }
         self.release_snapshot(&snapshot).await?;
-        Ok(self.tools.images.import_file(id, spec, staged.file().await?).await?)
+        Ok(self.services.images.import_file(id, spec, staged.file().await?).await?)
     }
 
     /// Moves a detached volume to another node.
@@ -146,35 +149,37 @@ impl Reconciler {
         to: &str,
         progress: Progress<'_>,
     ) -> Result<(), Status> {
-        let (Tools { editor, author, machine, copies, ways, .. }, id) = (&*self.tools, volume.id);
-        if to == machine {
+        let NodeServices { editor, author, node, copies, tunnels, .. } = &*self.services;
+        let id = volume.id;
+        if to == node {
             return Ok(());
         }
-        let _permit = self.tools.transfers.acquire(&volume.project).await?;
-        let (twin, begun) =
-            editor.edit(&volume.project, author, &BeginVolumeMove { id, from: machine, to }).await?;
-        let sent = copies.send(ways, (id, &twin), true, progress).await;
-        editor.edit(&volume.project, author, &EndVolumeMove { id, begun, has_arrived: sent.is_ok() }).await?;
-        sent
+        let _permit = self.services.transfers.acquire(&volume.project).await?;
+        let (destination, begin_version) =
+            editor.edit(&volume.project, author, &BeginVolumeMove { id, from: node, to }).await?;
+        let result = copies.send(tunnels, (id, &destination), true, progress).await;
+        editor
+            .edit(
+                &volume.project,
+                author,
+                &EndVolumeMove { id, start_version: begin_version, is_complete: result.is_ok() },
+            )
+            .await?;
+        result
     }
 }
 
-impl Tools {
+impl NodeServices {
     /// Deletes the temporary snapshots that a cancelled transfer or an earlier process has left.
     pub(super) async fn clear_temporary_snapshots(&self, plan: &Plan) -> Result<(), Failure> {
         for instance in plan.instances.values() {
             for (id, snapshot) in &instance.snapshots {
                 if snapshot.is_temporary
                     && snapshot.state != SnapshotState::Going
-                    && self.claims.take(*id).is_some()
+                    && self.claims.try_claim(*id).is_some()
                 {
-                    self.editor
-                        .edit(
-                            instance.project(),
-                            &self.author,
-                            &DeleteSnapshot { id: *id, expected: Version::ABSENT },
-                        )
-                        .await?;
+                    let change = DeleteSnapshot { id: *id, expected: Version::ABSENT };
+                    self.editor.edit(instance.project(), &self.author, &change).await?;
                 }
             }
         }

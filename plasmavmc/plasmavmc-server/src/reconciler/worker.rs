@@ -1,5 +1,5 @@
-//! Looks after one instance: whatever happens, it compares what is wanted with what there is, does what comes next, and tells how that
-//! goes.
+//! The reconciliation loop of one instance. On every event it compares the desired and observed state,
+//! executes the next steps and reports the status.
 
 mod work;
 
@@ -17,145 +17,150 @@ use uuid::Uuid;
 
 use super::{
     backoff::Backoff,
-    job::Tools,
+    job::NodeServices,
     journal::History,
-    live_read::LiveReader,
+    live_read::Assignment,
     messages,
     observed::ObservedState,
-    steps::{Next, Step, is_at_rest, next},
+    steps::{Next, Step, has_powered_itself_off, next},
 };
 use crate::{hypervisor::Guest, metadata::records::Power, plan::Instance};
 
-/// Between two looks at what a guest does while nothing happens. One whose disk is full stops by itself.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// The same while a copy of a disk is being filled.
-const LOOK_OFTEN: Duration = Duration::from_secs(1);
-/// Before the store is asked again for what a copy does not say.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Interval between polls of a settled guest's state. A guest pauses by itself when its disk is full.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// The poll interval while a replica is synchronizing or the host is shutting down.
+const FAST_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before reading the store again when the desired state could not be determined.
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Before the next attempt to end what does not seem to end.
-const GO_AGAIN: Duration = Duration::from_secs(30);
+/// Delay before retrying an instance's removal after a permanent failure.
+const REMOVAL_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-/// An instance as the plan has it; `None`: it has none of this id.
+/// An instance's entry in the plan, or `None` if the plan does not contain it.
 pub(super) type DesiredInstance = Option<Arc<Instance>>;
 
-/// Looks after one instance.
+/// Reconciles one instance.
 #[derive(Debug)]
 pub(super) struct Worker {
     id: Uuid,
-    tools: Arc<Tools>,
-    wishes: watch::Receiver<DesiredInstance>,
-    /// What it works by; `None`: the store has no such instance at this machine.
+    services: Arc<NodeServices>,
+    desired: watch::Receiver<DesiredInstance>,
+    /// The desired state being reconciled. `None` if the store does not assign the instance to this node.
     instance: DesiredInstance,
     observed: ObservedState,
     guest: Option<Guest>,
     backoff: Backoff,
-    /// What a new process will know; `None`: nothing.
-    written: Option<History>,
+    /// The history last written to the journal, if any.
+    persisted_history: Option<History>,
 }
 
 impl Worker {
-    /// Looks after an instance from now on. `may_run`: a guest of it may run already.
+    /// Creates a worker. `may_be_running` is true if the instance may already have a guest.
     pub(super) fn new(
         id: Uuid,
-        tools: Arc<Tools>,
-        wishes: watch::Receiver<DesiredInstance>,
-        may_run: bool,
+        services: Arc<NodeServices>,
+        desired: watch::Receiver<DesiredInstance>,
+        may_be_running: bool,
     ) -> Self {
-        let written = tools.diary.read(id);
-        let past = written.clone().unwrap_or_default();
-        let observed = ObservedState { is_unsure: may_run, past, ..ObservedState::default() };
+        let persisted_history = services.journal.read(id);
+        let history = persisted_history.clone().unwrap_or_default();
+        let observed =
+            ObservedState { is_guest_unknown: may_be_running, history, ..ObservedState::default() };
         Self {
             id,
-            tools,
-            wishes,
+            services,
+            desired,
             instance: None,
             observed,
             guest: None,
             backoff: Backoff::default(),
-            written,
+            persisted_history,
         }
     }
 
-    /// Goes on until nothing is left of the instance here, or until the process gives its guests up. `begun` is dropped after the first
-    /// look for a guest.
-    pub(super) async fn run(mut self, begun: Option<TaskTrackerToken>) {
-        if self.observed.is_unsure {
-            self.work(vec![Step::Find]).await;
+    /// Runs until the instance is removed from this node or the process shuts down. Drops `adoption_token`
+    /// after the first attempt to adopt a guest.
+    pub(super) async fn run(mut self, adoption_token: Option<TaskTrackerToken>) {
+        if self.observed.is_guest_unknown {
+            self.run_steps(vec![Step::Find]).await;
         }
-        drop(begun);
-        while !self.tools.leaving.is_cancelled() {
-            self.notice().await;
-            self.look_at_copies().await;
-            if self.tools.host_shutdown.is_requested() {
+        drop(adoption_token);
+        while !self.services.shutdown.is_cancelled() {
+            self.detect_exit().await;
+            self.poll_mirrors().await;
+            if self.services.host_shutdown.is_requested() {
                 self.shut_down().await;
                 continue;
             }
-            if !self.is_certain().await {
-                self.wait(Some(ASK_EVERY)).await;
+            if !self.refresh_desired().await {
+                self.wait(Some(STORE_RETRY_DELAY)).await;
                 continue;
             }
-            self.observed.holds_lease = self.tools.lease.holds();
+            self.observed.holds_lease = self.services.lease.is_valid();
             match next(self.instance.as_deref(), &self.observed, Instant::now()) {
                 Next::Do(steps) => {
-                    if !self.work(steps).await {
-                        let is_going =
+                    if !self.run_steps(steps).await {
+                        let is_being_removed =
                             self.instance.as_ref().is_none_or(|instance| instance.record().is_going);
-                        // Whatever is to go has to go some day.
-                        let pause = self.backoff.pause().or_else(|| is_going.then_some(GO_AGAIN));
-                        self.wait(pause).await;
+                        // A removal must finish eventually, so retry it even after a permanent failure.
+                        let delay = self
+                            .backoff
+                            .retry_delay()
+                            .or_else(|| is_being_removed.then_some(REMOVAL_RETRY_DELAY));
+                        self.wait(delay).await;
                     }
                 }
-                Next::Wait(pause) => {
-                    self.tell_busy(&[]);
-                    self.wait(Some(pause)).await;
+                Next::Wait(delay) => {
+                    self.report_busy(&[]);
+                    self.wait(Some(delay)).await;
                 }
                 Next::Settled => self.settle().await,
-                Next::Over => return self.leave().await,
+                Next::Removed => return self.finish_removal().await,
             }
         }
     }
 
-    /// Notices when the guest has ended by itself.
-    async fn notice(&mut self) {
+    /// Updates the observed state if the guest has exited on its own.
+    async fn detect_exit(&mut self) {
         let (Some(run), Some(guest)) = (&self.observed.run, &self.guest) else { return };
-        let Some(ending) = guest.ended().now_or_never() else { return };
-        self.observed.past.is_clean = guest.has_kept_copies().await;
+        let Some(ending) = guest.wait_for_exit().now_or_never() else { return };
+        self.observed.history.is_clean = guest.exited_in_sync().await;
         tracing::info!(instance = %self.id, ?ending, "a guest has ended");
         let record = self.instance.as_ref().map(|instance| instance.record());
-        let wanted = record.map_or((0, run.restarts), |record| (record.generation, record.restarts));
+        let desired = record.map_or((0, run.restarts), |record| (record.generation, record.restarts));
         let now = Instant::now();
-        self.observed.end(ending, wanted, now);
-        self.tools.tally.ended(&self.observed, now);
+        self.observed.on_guest_exit(ending, desired, now);
+        self.services.metrics.record_exit(&self.observed, now);
     }
 
-    /// Asks the guest once more to switch itself off for its host, and starts none.
+    /// Runs one round of a host shutdown: presses the power button of a running guest, and starts no new one.
     async fn shut_down(&mut self) {
-        // Otherwise the next process would think that the guest wants to stay off.
-        self.observed.past.runs = false;
+        // Otherwise the next process would treat the exit as the guest's own power-off and leave it off.
+        self.observed.history.runs = false;
         if self.instance.is_some() {
-            self.write_down().await;
+            self.write_journal().await;
         }
         if let (Some(run), Some(instance)) = (&self.observed.run, &self.instance) {
-            let urgent = self.observed.copies.urgent(instance, run);
-            self.work(if urgent.is_empty() { vec![Step::PressPowerButton] } else { urgent }).await;
+            let blocking = self.observed.replication.blocking_steps(instance, run);
+            self.run_steps(if blocking.is_empty() { vec![Step::PressPowerButton] } else { blocking }).await;
         }
-        self.wait(Some(LOOK_OFTEN)).await;
+        self.wait(Some(FAST_POLL_INTERVAL)).await;
     }
 
-    /// Finds out what is wanted. What the copy of the records does not have, or cannot have yet, the store itself has to say.
-    async fn is_certain(&mut self) -> bool {
-        let wish = self.wishes.borrow_and_update().clone();
-        if wish.as_ref().is_some_and(|instance| !self.observed.is_ahead_of(instance.record())) {
-            self.take(wish);
+    /// Updates the desired state, and returns whether it could be determined. Reads the store directly if the
+    /// cached instance is missing or older than the observed state.
+    async fn refresh_desired(&mut self) -> bool {
+        let desired = self.desired.borrow_and_update().clone();
+        if desired.as_ref().is_some_and(|instance| !self.observed.is_ahead_of(instance.record())) {
+            self.set_desired(desired);
             return true;
         }
-        match (self.tools.ask(self.id).await, wish) {
-            (Ok(LiveReader::Gone), _) => self.take(None),
-            (Ok(LiveReader::Here(record)), Some(instance)) if *record == *instance.record() => {
+        match (self.services.read_assignment(self.id).await, desired) {
+            (Ok(Assignment::Gone), _) => self.set_desired(None),
+            (Ok(Assignment::Local(record)), Some(instance)) if *record == *instance.record() => {
                 tracing::warn!(instance = %self.id, "an instance's journal is ahead of its records");
-                self.observed.go_back_to(&record);
-                self.take(Some(instance));
+                self.observed.rewind_to(&record);
+                self.set_desired(Some(instance));
             }
             (Ok(_), _) => return false,
             (Err(error), _) => {
@@ -166,113 +171,122 @@ impl Worker {
         true
     }
 
-    /// Works by this from now on.
-    fn take(&mut self, wish: DesiredInstance) {
-        let is_same = match (&self.instance, &wish) {
-            (Some(before), Some(now)) => Arc::ptr_eq(before, now),
-            (before, now) => before.is_none() && now.is_none(),
+    /// Switches to a new desired state, if it differs from the current one.
+    fn set_desired(&mut self, desired: DesiredInstance) {
+        let is_same = match (&self.instance, &desired) {
+            (Some(previous), Some(current)) => Arc::ptr_eq(previous, current),
+            (previous, current) => previous.is_none() && current.is_none(),
         };
         if is_same {
             return;
         }
-        self.backoff.clear();
-        if let Some(instance) = &wish {
-            if self.written.is_none() && self.instance.is_none() {
-                // Nobody knows whether disks were taken back before. They are not again, or what was written since would be lost.
-                self.observed.past.restores = instance.record().restore.map_or(0, |restore| restore.count);
+        self.backoff.reset();
+        if let Some(instance) = &desired {
+            if self.persisted_history.is_none() && self.instance.is_none() {
+                // Without a journal, it is unknown whether the last restore was done. Assume so, because
+                // repeating it would lose later writes.
+                self.observed.history.restores = instance.record().restore.map_or(0, |restore| restore.count);
             }
-            self.observed.renew(instance);
+            self.observed.on_desired_change(instance);
         }
-        self.instance = wish;
+        self.instance = desired;
     }
 
-    /// Everything is as it is wanted. Waits until something happens.
+    /// Reports and journals that the desired state is reached, then runs a replication step or waits for the
+    /// next event.
     async fn settle(&mut self) {
         let Some(instance) = self.instance.clone() else { return };
         let record = instance.record();
-        self.backoff.clear();
-        let mut told = messages::settled(&instance, &self.observed);
-        if told.reason.is_empty() && self.observed.run.is_some() && self.tools.templates.has_booted(self.id) {
-            messages::BOOTED.clone_into(&mut told.reason);
+        self.backoff.reset();
+        let mut status = messages::settled(&instance, &self.observed);
+        if status.reason.is_empty()
+            && self.observed.run.is_some()
+            && self.services.templates.has_booted(self.id)
+        {
+            messages::BOOTED_WITHOUT_TEMPLATE.clone_into(&mut status.reason);
         }
-        self.tools.reports.tell(self.id, told);
-        (self.observed.past.generation, self.observed.past.runs) =
-            (record.generation, self.observed.run.is_some());
-        self.write_down().await;
+        self.services.reports.set_status(self.id, status);
+        self.observed.history.generation = record.generation;
+        self.observed.history.runs = self.observed.run.is_some();
+        self.write_journal().await;
         if record.power != Power::Off
-            && is_at_rest(record, &self.observed)
-            && let Err(error) = self.tools.say_off(&instance).await
+            && has_powered_itself_off(record, &self.observed)
+            && let Err(error) = self.services.record_power_off(&instance).await
         {
             tracing::debug!(instance = %self.id, error = %chain(&error), "its record does not say yet that it is off");
         }
-        if self.care_for_copies(&instance).await {
+        if self.run_replication_step(&instance).await {
             return;
         }
-        let pause = if self.observed.copies.is_filling() { LOOK_OFTEN } else { LOOK_EVERY };
-        if self.wait(Some(pause)).await {
-            self.look_at_guest().await;
+        let delay = if self.observed.replication.is_syncing() { FAST_POLL_INTERVAL } else { POLL_INTERVAL };
+        if self.wait(Some(delay)).await {
+            self.poll_guest().await;
         }
     }
 
-    /// Nothing is left here. Until the copy of the records knows that as well, nobody else is to begin with it.
-    async fn leave(mut self) {
-        self.tools.reports.forget(self.id);
-        while self.wishes.borrow_and_update().is_some() {
+    /// Waits until the cached records reflect the instance's removal, so that no new worker is started for
+    /// it.
+    async fn finish_removal(mut self) {
+        self.services.reports.forget(self.id);
+        while self.desired.borrow_and_update().is_some() {
             tokio::select! {
-                () = self.tools.leaving.cancelled() => return,
-                changed = self.wishes.changed() => if changed.is_err() { return },
+                () = self.services.shutdown.cancelled() => return,
+                changed = self.desired.changed() => if changed.is_err() { return },
             }
-            let is_back = |instance: &Arc<Instance>| !instance.record().is_going;
-            if self.wishes.borrow().as_ref().is_some_and(is_back) {
+            let has_returned = |instance: &Arc<Instance>| !instance.record().is_going;
+            if self.desired.borrow().as_ref().is_some_and(has_returned) {
                 return;
             }
         }
     }
 
-    /// Writes down what was done, for a new process.
-    async fn write_down(&mut self) {
-        if self.written.as_ref() == Some(&self.observed.past) {
+    /// Persists the history for the next process, if it has changed.
+    async fn write_journal(&mut self) {
+        if self.persisted_history.as_ref() == Some(&self.observed.history) {
             return;
         }
-        let (tools, id, past) = (Arc::clone(&self.tools), self.id, self.observed.past.clone());
-        match spawn_blocking(move || tools.diary.write(id, &past).map(|()| past)).await {
-            Ok(Ok(past)) => self.written = Some(past),
+        let services = Arc::clone(&self.services);
+        let id = self.id;
+        let history = self.observed.history.clone();
+        match spawn_blocking(move || services.journal.write(id, &history).map(|()| history)).await {
+            Ok(Ok(history)) => self.persisted_history = Some(history),
             Ok(Err(error)) => {
                 tracing::warn!(instance = %id, %error, "could not write an instance's journal");
             }
-            Err(_ending) => {}
+            Err(_join_error) => {}
         }
     }
 
-    /// Waits until something happens: another wish, the end of the guest, or that of the pause. Returns whether it was that.
-    async fn wait(&mut self, pause: Option<Duration>) -> bool {
-        let Self { tools, wishes, observed, guest, .. } = self;
-        let running = guest.as_ref().filter(|_guest| observed.run.is_some());
-        let ended = async {
-            match running {
-                Some(guest) => drop(guest.ended().await),
+    /// Waits for a change of the desired state, a guest exit, a mirror failure, a shutdown or the timeout.
+    /// Returns whether it timed out.
+    async fn wait(&mut self, timeout: Option<Duration>) -> bool {
+        let Self { services, desired, observed, guest, .. } = self;
+        let running_guest = guest.as_ref().filter(|_guest| observed.run.is_some());
+        let guest_exited = async {
+            match running_guest {
+                Some(guest) => drop(guest.wait_for_exit().await),
                 None => pending().await,
             }
         };
-        let torn = async {
-            match running.filter(|guest| !guest.is_torn()) {
-                Some(guest) => guest.has_torn().await,
+        let mirror_failed = async {
+            match running_guest.filter(|guest| !guest.has_failed_mirror()) {
+                Some(guest) => guest.wait_for_mirror_failure().await,
                 None => pending().await,
             }
         };
-        let over = async {
-            match pause {
-                Some(pause) => sleep(pause).await,
+        let timed_out = async {
+            match timeout {
+                Some(timeout) => sleep(timeout).await,
                 None => pending().await,
             }
         };
         tokio::select! {
-            () = tools.leaving.cancelled() => false,
-            Ok(()) = wishes.changed() => false,
-            () = ended => false,
-            () = tools.host_shutdown.changed() => false,
-            () = torn => false,
-            () = over => true,
+            () = services.shutdown.cancelled() => false,
+            Ok(()) = desired.changed() => false,
+            () = guest_exited => false,
+            () = services.host_shutdown.changed() => false,
+            () = mirror_failed => false,
+            () = timed_out => true,
         }
     }
 }

@@ -17,136 +17,143 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::{
-    job::Tools,
+    job::NodeServices,
     worker::{DesiredInstance, Worker},
 };
 use crate::plan::Plan;
 
-/// Guests that do not answer for so long are found later. Nobody is told anything before.
-const FOUND_WITHIN: Duration = Duration::from_secs(2);
-/// What is being done for instances has so long to come to its end when the process ends.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
-/// After an error that nobody has thought of, an instance is looked after again.
-const AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// Before the machine's guests are counted again.
-const COUNT_AGAIN: Duration = Duration::from_secs(1);
+/// How long startup waits for existing guests to respond before status reporting begins. Slower guests are
+/// adopted later.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long in-flight steps may take to finish at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay before a worker is restarted after a panic.
+const RESTART_DELAY: Duration = Duration::from_secs(10);
+/// Delay before retrying to list the node's guests.
+const LIST_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Those who look after instances.
+/// Supervises the instance workers.
 #[derive(Debug)]
 pub(super) struct Workers {
-    tools: Arc<Tools>,
-    /// What is wanted of each instance that somebody looks after.
-    wishes: BTreeMap<Uuid, watch::Sender<DesiredInstance>>,
-    /// Instances of which guests may run, or may have run.
-    known: BTreeSet<Uuid>,
-    tasks: JoinSet<Ended>,
+    services: Arc<NodeServices>,
+    /// The channel that sends each worker its instance's desired state.
+    senders: BTreeMap<Uuid, watch::Sender<DesiredInstance>>,
+    /// Instances that may have a running or exited guest.
+    possible_guests: BTreeSet<Uuid>,
+    tasks: JoinSet<WorkerExit>,
 }
 
-/// Nobody looks after an instance any more.
+/// The result of a finished worker task.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct WorkerExit {
     id: Uuid,
-    /// Nothing is left of it.
-    is_gone: bool,
+    /// Whether the worker returned normally, which outside shutdown means that the instance is removed.
+    is_removed: bool,
 }
 
 impl Workers {
-    /// Finds all guests that earlier processes have started.
-    pub(super) async fn begin(tools: Arc<Tools>, plan: &Plan) -> Self {
-        // Without knowing who runs, nobody may be started.
-        let known = loop {
-            match tools.hypervisor.present().await {
-                Ok(known) => break known,
+    /// Starts a worker to adopt each guest that an earlier process left.
+    pub(super) async fn start(services: Arc<NodeServices>, plan: &Plan) -> Self {
+        // No guest may be started until the running ones are known.
+        let guest_ids = loop {
+            match services.hypervisor.guest_ids().await {
+                Ok(guest_ids) => break guest_ids,
                 Err(error) => {
                     tracing::error!(%error, "cannot list the running guests, so no instance is reconciled");
-                    sleep(COUNT_AGAIN).await;
+                    sleep(LIST_RETRY_DELAY).await;
                 }
             }
         };
-        let mut crew = Self { tools, wishes: BTreeMap::new(), known: known.clone(), tasks: JoinSet::new() };
-        let finding = TaskTracker::new();
-        for id in known {
-            crew.attend(id, plan.instances.get(&id).cloned(), Some(&finding));
+        let mut workers = Self {
+            services,
+            senders: BTreeMap::new(),
+            possible_guests: guest_ids.clone(),
+            tasks: JoinSet::new(),
+        };
+        let adoptions = TaskTracker::new();
+        for id in guest_ids {
+            workers.spawn_worker(id, plan.instances.get(&id).cloned(), Some(&adoptions));
         }
-        finding.close();
-        if timeout(FOUND_WITHIN, finding.wait()).await.is_err() {
+        adoptions.close();
+        if timeout(ADOPTION_TIMEOUT, adoptions.wait()).await.is_err() {
             tracing::warn!("some guests do not answer yet; they are found later");
         }
-        crew
+        workers
     }
 
-    /// Takes over what is wanted by now.
-    pub(super) fn follow(&mut self, plan: &Plan) {
-        for (id, wishes) in &self.wishes {
+    /// Sends changed desired states to the workers, and starts workers for new instances.
+    pub(super) fn apply_plan(&mut self, plan: &Plan) {
+        for (id, sender) in &self.senders {
             let instance = plan.instances.get(id);
-            wishes.send_if_modified(|wish| {
-                let is_same = match (&*wish, instance) {
-                    (Some(before), Some(now)) => Arc::ptr_eq(before, now),
-                    (before, now) => before.is_none() && now.is_none(),
+            sender.send_if_modified(|desired| {
+                let is_same = match (&*desired, instance) {
+                    (Some(previous), Some(current)) => Arc::ptr_eq(previous, current),
+                    (previous, current) => previous.is_none() && current.is_none(),
                 };
                 if !is_same {
-                    *wish = instance.cloned();
+                    *desired = instance.cloned();
                 }
                 !is_same
             });
         }
-        let new = plan.instances.iter().filter(|(id, _)| !self.wishes.contains_key(*id));
-        let new: Vec<_> = new.map(|(id, instance)| (*id, Arc::clone(instance))).collect();
-        for (id, instance) in new {
-            self.attend(id, Some(instance), None);
+        let new_instances = plan.instances.iter().filter(|(id, _)| !self.senders.contains_key(*id));
+        let new_instances: Vec<_> = new_instances.map(|(id, instance)| (*id, Arc::clone(instance))).collect();
+        for (id, instance) in new_instances {
+            self.spawn_worker(id, Some(instance), None);
         }
     }
 
-    /// Looks after what was found here, and the plan does not have.
-    pub(super) fn take_in(&mut self, strays: BTreeSet<Uuid>) {
+    /// Starts workers for instances that have local state but are not in the plan.
+    pub(super) fn adopt_strays(&mut self, strays: BTreeSet<Uuid>) {
         for id in strays {
-            if !self.wishes.contains_key(&id) {
-                self.known.insert(id);
-                self.attend(id, None, None);
+            if !self.senders.contains_key(&id) {
+                self.possible_guests.insert(id);
+                self.spawn_worker(id, None, None);
             }
         }
     }
 
-    fn attend(&mut self, id: Uuid, wish: DesiredInstance, finding: Option<&TaskTracker>) {
-        let (wishes, receiver) = watch::channel(wish);
-        self.wishes.insert(id, wishes);
-        let may_run = !self.known.insert(id) || self.tools.hypervisor.is_incoming(id);
-        let worker = Worker::new(id, Arc::clone(&self.tools), receiver, may_run);
-        let (begun, guests) = (finding.map(TaskTracker::token), self.tools.guests.clone());
+    fn spawn_worker(&mut self, id: Uuid, desired: DesiredInstance, adoptions: Option<&TaskTracker>) {
+        let (sender, receiver) = watch::channel(desired);
+        self.senders.insert(id, sender);
+        let may_be_running = !self.possible_guests.insert(id) || self.services.hypervisor.is_incoming(id);
+        let worker = Worker::new(id, Arc::clone(&self.services), receiver, may_be_running);
+        let adoption_token = adoptions.map(TaskTracker::token);
+        let guests = self.services.guests.clone();
         self.tasks.spawn(async move {
-            let worked = AssertUnwindSafe(worker.run(begun)).catch_unwind().await;
-            if worked.is_err() {
+            let result = AssertUnwindSafe(worker.run(adoption_token)).catch_unwind().await;
+            if result.is_err() {
                 tracing::error!(instance = %id, "an instance's worker failed with an internal error, and was restarted");
-                // Its process talks to one at a time.
+                // Drop the old handle, because QEMU accepts only one monitor connection at a time.
                 guests.remove(id);
-                sleep(AGAIN_AFTER).await;
+                sleep(RESTART_DELAY).await;
             }
-            Ended { id, is_gone: worked.is_ok() }
+            WorkerExit { id, is_removed: result.is_ok() }
         });
     }
 
-    /// Waits until nobody looks after some instance any more; for ever, if there is none.
-    pub(super) async fn ended(&mut self) -> Option<Result<Ended, JoinError>> {
+    /// Waits for the next worker to exit. Returns `None` if there are no workers.
+    pub(super) async fn next_exit(&mut self) -> Option<Result<WorkerExit, JoinError>> {
         self.tasks.join_next().await
     }
 
-    /// Somebody may begin with it anew.
-    pub(super) fn dismiss(&mut self, ended: Result<Ended, JoinError>) {
-        let Ok(Ended { id, is_gone }) = ended else { return };
-        self.wishes.remove(&id);
-        if is_gone {
-            self.known.remove(&id);
+    /// Unregisters an exited worker, so that a new one can be started for its instance.
+    pub(super) fn remove_worker(&mut self, exit: Result<WorkerExit, JoinError>) {
+        let Ok(WorkerExit { id, is_removed }) = exit else { return };
+        self.senders.remove(&id);
+        if is_removed {
+            self.possible_guests.remove(&id);
         }
     }
 
-    /// Gives all guests up. They go on, and another process may take them.
-    pub(super) async fn leave(mut self) {
-        self.tools.leaving.cancel();
-        let all = async { while self.tasks.join_next().await.is_some() {} };
-        if timeout(LEAVE_WITHIN, all).await.is_err() {
+    /// Stops all workers. The guests keep running for another process to adopt.
+    pub(super) async fn shutdown(mut self) {
+        self.services.shutdown.cancel();
+        let join_workers = async { while self.tasks.join_next().await.is_some() {} };
+        if timeout(SHUTDOWN_TIMEOUT, join_workers).await.is_err() {
             tracing::warn!(instances = self.tasks.len(), "unfinished work is left to the next process");
             self.tasks.shutdown().await;
         }
-        self.tools.guests.clear();
+        self.services.guests.clear();
     }
 }

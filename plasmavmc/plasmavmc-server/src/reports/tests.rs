@@ -1,4 +1,4 @@
-//! What is written of instances, and when.
+//! Tests of which instance statuses are written, and when.
 
 use metadata_store::EmbeddedStore;
 use tempfile::TempDir;
@@ -14,48 +14,52 @@ fn guest(generation: u64, state: GuestState) -> GuestRecord {
 }
 
 #[test]
-fn only_what_is_new_is_written_and_a_state_keeps_its_time() {
-    let (id, gone) = (Uuid::now_v7(), Uuid::now_v7());
-    let mut written = Written::new();
-    let mut news = News::from([(id, Some(guest(1, GuestState::Running))), (gone, None)]);
-    let first = batch(&news, &written, 1_000);
+fn batch_has_only_changes_and_keeps_state_start_time() {
+    let id = Uuid::now_v7();
+    let removed = Uuid::now_v7();
+    let mut stored = StoredStatuses::new();
+    let mut latest = LatestStatuses::from([(id, Some(guest(1, GuestState::Running))), (removed, None)]);
+    let first = next_batch(&latest, &stored, 1_000);
     assert_eq!(first, [(id, Some(GuestRecord { since_unix_ms: 1_000, ..guest(1, GuestState::Running) }))]);
-    note(&mut written, first);
-    assert!(batch(&news, &written, 2_000).is_empty());
-    news.insert(id, Some(guest(2, GuestState::Running)));
-    let second = batch(&news, &written, 3_000);
+    mark_stored(&mut stored, first);
+    assert!(next_batch(&latest, &stored, 2_000).is_empty());
+    latest.insert(id, Some(guest(2, GuestState::Running)));
+    let second = next_batch(&latest, &stored, 3_000);
     assert_eq!(second[0].1.as_ref().unwrap().since_unix_ms, 1_000);
-    note(&mut written, second);
-    news.insert(id, Some(guest(2, GuestState::Off)));
-    assert_eq!(batch(&news, &written, 4_000)[0].1.as_ref().unwrap().since_unix_ms, 4_000);
-    news.insert(id, None);
-    assert_eq!(batch(&news, &written, 5_000), [(id, None)]);
+    mark_stored(&mut stored, second);
+    latest.insert(id, Some(guest(2, GuestState::Off)));
+    assert_eq!(next_batch(&latest, &stored, 4_000)[0].1.as_ref().unwrap().since_unix_ms, 4_000);
+    latest.insert(id, None);
+    assert_eq!(next_batch(&latest, &stored, 5_000), [(id, None)]);
 }
 
-/// Waits until the store has this of an instance.
-async fn until(store: &ServiceStore, id: Uuid, is_so: impl Fn(Option<GuestRecord>) -> bool) {
+/// Waits until the instance's stored status satisfies the predicate.
+async fn wait_for_status(store: &ServiceStore, id: Uuid, predicate: impl Fn(Option<GuestRecord>) -> bool) {
     let key = keys::guest("host-1", id);
-    while !is_so(photon_records::read(store, &key).await.unwrap().map(|(_, guest)| guest)) {
+    while !predicate(photon_records::read(store, &key).await.unwrap().map(|(_, guest)| guest)) {
         yield_now().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_told_is_in_the_store_until_it_is_forgotten() {
-    let folder = TempDir::new().unwrap();
-    let backend = EmbeddedStore::open(&folder.path().join("metadata"), NAMESPACE, TIMEOUT).await;
+async fn status_is_stored_until_forgotten() {
+    let dir = TempDir::new().unwrap();
+    let backend = EmbeddedStore::open(&dir.path().join("metadata"), NAMESPACE, TIMEOUT).await;
     let store = ServiceStore::over(Arc::new(backend.unwrap()));
-    let (reports, id, leaving) = (Reports::default(), Uuid::now_v7(), CancellationToken::new());
-    let looks = async {
-        reports.tell(id, guest(1, GuestState::Preparing));
+    let reports = Reports::default();
+    let id = Uuid::now_v7();
+    let shutdown = CancellationToken::new();
+    let checks = async {
+        reports.set_status(id, guest(1, GuestState::Preparing));
         reports.progress(id, "its image is fetched", 40);
-        until(&store, id, |guest| guest.is_some_and(|guest| guest.percent == 40)).await;
-        reports.tell(id, guest(1, GuestState::Running));
-        until(&store, id, |guest| guest.is_some_and(|guest| guest.state == GuestState::Running)).await;
+        wait_for_status(&store, id, |guest| guest.is_some_and(|guest| guest.percent == 40)).await;
+        reports.set_status(id, guest(1, GuestState::Running));
+        wait_for_status(&store, id, |guest| guest.is_some_and(|guest| guest.state == GuestState::Running))
+            .await;
         reports.forget(id);
-        until(&store, id, |guest| guest.is_none()).await;
-        leaving.cancel();
+        wait_for_status(&store, id, |guest| guest.is_none()).await;
+        shutdown.cancel();
     };
-    let all = async { tokio::join!(reports.write("host-1", &store, &leaving), looks) };
-    timeout(TIMEOUT, all).await.unwrap();
+    let both = async { tokio::join!(reports.run_writer("host-1", &store, &shutdown), checks) };
+    timeout(TIMEOUT, both).await.unwrap();
 }

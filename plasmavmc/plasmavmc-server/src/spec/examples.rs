@@ -1,19 +1,19 @@
-//! An image for tests, and how refusals read.
+//! Test helpers: an example image and access to validation messages.
 
 use std::collections::BTreeMap;
 
-use super::Invalid;
+use super::InvalidField;
 use crate::metadata::records::{Format, ImageRecord, Stamp};
 
-/// Why this is refused.
-pub(crate) fn refusal<T>(refused: Result<T, Invalid>) -> String {
-    match refused {
-        Ok(_accepted) => panic!("it was not refused"),
+/// Returns the message of a validation error. Panics if validation succeeded.
+pub(crate) fn error_message<T>(result: Result<T, InvalidField>) -> String {
+    match result {
+        Ok(_accepted) => panic!("expected a validation error"),
         Err(invalid) => invalid.to_string(),
     }
 }
 
-/// An image of 2 GiB.
+/// Returns an image with a 2 GiB disk.
 pub(crate) fn image(name: &str) -> ImageRecord {
     ImageRecord {
         name: name.to_owned(),

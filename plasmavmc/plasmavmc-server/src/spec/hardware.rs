@@ -1,46 +1,55 @@
-//! Hardware, as people ask for it.
+//! Validates requested virtual hardware.
 
 use plasmavmc_proto::v1::{self, BootDevice, DiskBus, NicModel};
 
-use super::{Invalid, text};
+use super::{InvalidField, validate_text};
 use crate::hardware::{Firmware, Hardware};
 
-/// The hardware after a request. The editor adds the CPU's features and the firmware's volume.
-pub(crate) fn hardware(wanted: Option<&v1::Hardware>, before: Hardware) -> Result<Hardware, Invalid> {
-    let Some(wanted) = wanted else { return Ok(before) };
-    let chosen = |field, found: i32, second: i32, before| match found {
-        0 => Ok(before),
-        1 | 2 => Ok(found == second),
-        unknown => Err(Invalid::new(field, unknown, "a value of its enumeration")),
+/// Applies the requested settings to the current hardware. The editor adds the CPU features and the firmware
+/// volume.
+pub(crate) fn merge_hardware(
+    requested: Option<&v1::Hardware>,
+    current: Hardware,
+) -> Result<Hardware, InvalidField> {
+    let Some(requested) = requested else { return Ok(current) };
+    let enum_to_flag = |field, value: i32, true_value: i32, current| match value {
+        0 => Ok(current),
+        1 | 2 => Ok(value == true_value),
+        unknown => Err(InvalidField::new(field, unknown, "a value of its enumeration")),
     };
     let hardware = Hardware {
-        firmware: match v1::Firmware::try_from(wanted.firmware) {
-            Ok(v1::Firmware::Unspecified) => before.firmware,
+        firmware: match v1::Firmware::try_from(requested.firmware) {
+            Ok(v1::Firmware::Unspecified) => current.firmware,
             Ok(v1::Firmware::Bios) => Firmware::Bios,
             Ok(v1::Firmware::Uefi) => Firmware::Uefi,
             Ok(v1::Firmware::SecureBoot) => Firmware::SecureBoot,
             Err(_unknown) => {
-                return Err(Invalid::new("firmware", wanted.firmware, "a value of its enumeration"));
+                return Err(InvalidField::new("firmware", requested.firmware, "a value of its enumeration"));
             }
         },
-        has_tpm: wanted.has_tpm || before.has_tpm,
-        has_sata_disks: chosen("disk_bus", wanted.disk_bus, DiskBus::Sata.into(), before.has_sata_disks)?,
-        has_e1000: chosen("nic_model", wanted.nic_model, NicModel::E1000.into(), before.has_e1000)?,
-        boots_cdrom_first: chosen(
-            "boot_device",
-            wanted.boot_device,
-            BootDevice::Cdrom.into(),
-            before.boots_cdrom_first,
+        has_tpm: requested.has_tpm || current.has_tpm,
+        has_sata_disks: enum_to_flag(
+            "disk_bus",
+            requested.disk_bus,
+            DiskBus::Sata.into(),
+            current.has_sata_disks,
         )?,
-        cpu_model: match wanted.cpu_model.as_str() {
-            "" => before.cpu_model,
+        has_e1000: enum_to_flag("nic_model", requested.nic_model, NicModel::E1000.into(), current.has_e1000)?,
+        boots_cdrom_first: enum_to_flag(
+            "boot_device",
+            requested.boot_device,
+            BootDevice::Cdrom.into(),
+            current.boots_cdrom_first,
+        )?,
+        cpu_model: match requested.cpu_model.as_str() {
+            "" => current.cpu_model,
             "auto" => None,
-            model => Some(text("cpu_model", model)?),
+            model => Some(validate_text("cpu_model", model)?),
         },
-        ..before
+        ..current
     };
     if hardware.has_tpm && hardware.firmware == Firmware::Bios {
-        return Err(Invalid::new("firmware", "BIOS", "UEFI or Secure Boot, which a TPM needs"));
+        return Err(InvalidField::new("firmware", "BIOS", "UEFI or Secure Boot, which a TPM needs"));
     }
     Ok(hardware)
 }

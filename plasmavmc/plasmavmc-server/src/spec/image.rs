@@ -2,32 +2,38 @@
 
 use plasmavmc_proto::v1::ImageSpec;
 
-use super::{Invalid, in_range, instance::MEMORY_MIB_MAX, needed_name, tags, text, text_within};
+use super::{
+    InvalidField, in_range, instance::MEMORY_MIB_MAX, validate_required_name, validate_tags, validate_text,
+    validate_text_with_limit,
+};
 
-/// What Linux takes on x86 (`COMMAND_LINE_SIZE`).
+/// Linux's limit on x86 (`COMMAND_LINE_SIZE`).
 const KERNEL_ARGUMENTS_BYTES_MAX: usize = 2_047;
 
-/// Refuses an image of which something is said that is never accepted.
-pub(crate) fn image(spec: &ImageSpec) -> Result<(), Invalid> {
-    needed_name(&spec.name)?;
-    text("description", &spec.description)?;
+/// Validates an image's metadata.
+pub(crate) fn validate_image(spec: &ImageSpec) -> Result<(), InvalidField> {
+    validate_required_name(&spec.name)?;
+    validate_text("description", &spec.description)?;
     in_range("memory_mib_min", spec.memory_mib_min, 0..=MEMORY_MIB_MAX)?;
-    text_within("kernel_arguments", &spec.kernel_arguments, KERNEL_ARGUMENTS_BYTES_MAX)?;
-    tags(&spec.tags)?;
+    validate_text_with_limit("kernel_arguments", &spec.kernel_arguments, KERNEL_ARGUMENTS_BYTES_MAX)?;
+    validate_tags(&spec.tags)?;
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::examples::refusal;
+    use crate::spec::examples::error_message;
 
     #[test]
-    fn image_has_a_name() {
+    fn rejects_empty_name_and_long_kernel_arguments() {
         let named = |name: &str| ImageSpec { name: name.to_owned(), ..ImageSpec::default() };
-        image(&named("Debian 12 (bookworm)")).unwrap();
-        assert_eq!(refusal(image(&named(""))), "name: nothing is not accepted; accepted: a name");
+        validate_image(&named("Debian 12 (bookworm)")).unwrap();
+        assert_eq!(
+            error_message(validate_image(&named(""))),
+            "name: nothing is not accepted; accepted: a name"
+        );
         let long = ImageSpec { kernel_arguments: "x".repeat(2_048), ..named("linux") };
-        assert!(refusal(image(&long)).starts_with("kernel_arguments: a text of 2048 bytes"));
+        assert!(error_message(validate_image(&long)).starts_with("kernel_arguments: a text of 2048 bytes"));
     }
 }

@@ -1,4 +1,4 @@
-//! Instances, as people ask for them.
+//! Validates requests to create and update instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,62 +6,64 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use plasmavmc_proto::v1::{CreateInstanceRequest, UpdateInstanceRequest};
 
 use super::{
-    Invalid, at_most, host_name, in_range, interface::interfaces, key_pair::public_key, quoted, tags, text,
+    InvalidField, in_range, interface::validate_interfaces, key_pair::normalize_public_key, quoted,
+    validate_host_name, validate_len, validate_tags, validate_text,
 };
 use crate::metadata::records::{FirstBootRecord, ImageRecord, InstanceRecord, Power, Stamp};
 
-/// As many as have a number of their own in the interrupt controller that all guests know.
+/// The number of CPUs that the xAPIC, which all guests support, can address.
 const CPUS_MAX: u32 = 255;
 const MEMORY_MIB_MIN: u32 = 16;
 pub(super) const MEMORY_MIB_MAX: u32 = 1 << 20;
-const MEMORY_MIB_USUAL: u32 = 1_024;
-/// With the one that it boots from.
+const MEMORY_MIB_DEFAULT: u32 = 1_024;
+/// Maximum number of disks, including the boot disk.
 pub(crate) const DISKS_MAX: usize = 16;
 const KEY_PAIRS_MAX: usize = 100;
 const USER_DATA_BYTES_MAX: usize = 64 << 10;
 const TOKEN_BYTES_MAX: usize = 64;
-const TIMEOUT_S_USUAL: u32 = 60;
+const TIMEOUT_S_DEFAULT: u32 = 60;
 const TIMEOUT_S_MAX: u32 = 3_600;
 
-/// A new instance, as far as the request says it by itself. `image` is what it is made of, if it is made of one. The name may be empty.
+/// Builds a new instance's record from the fields that need no lookup. `image` is its source image, if any.
+/// The name may be empty.
 pub(crate) fn new_instance(
     request: &CreateInstanceRequest,
     image: Option<&ImageRecord>,
-) -> Result<InstanceRecord, Invalid> {
-    at_most("volumes", &request.volumes, DISKS_MAX - 1)?;
-    at_most("key_pairs", &request.key_pairs, KEY_PAIRS_MAX)?;
-    interfaces(&request.interfaces, request.has_no_interface)?;
+) -> Result<InstanceRecord, InvalidField> {
+    validate_len("volumes", &request.volumes, DISKS_MAX - 1)?;
+    validate_len("key_pairs", &request.key_pairs, KEY_PAIRS_MAX)?;
+    validate_interfaces(&request.interfaces, request.has_no_interface)?;
     let name = match request.name.as_str() {
         "" => String::new(),
-        wanted => host_name(wanted)?,
+        requested => validate_host_name(requested)?,
     };
-    let usual_mib = image.map(|image| image.memory_mib_min).filter(|mib| *mib > 0);
+    let default_mib = image.map(|image| image.memory_mib_min).filter(|mib| *mib > 0);
     Ok(InstanceRecord {
-        description: text("description", &request.description)?,
-        cpus: cpus(if request.cpus == 0 { 1 } else { request.cpus })?,
+        description: validate_text("description", &request.description)?,
+        cpus: validate_cpus(if request.cpus == 0 { 1 } else { request.cpus })?,
         memory_mib: match request.memory_mib {
-            0 => usual_mib.unwrap_or(MEMORY_MIB_USUAL),
-            wanted => memory(wanted, image)?,
+            0 => default_mib.unwrap_or(MEMORY_MIB_DEFAULT),
+            requested => validate_memory(requested, image)?,
         },
         first_boot: FirstBootRecord {
             host_name: name.clone(),
             keys: match request.public_key.as_str() {
                 "" => BTreeMap::new(),
-                key => [("(launch)".to_owned(), public_key(key)?)].into(),
+                key => [("(launch)".to_owned(), normalize_public_key(key)?)].into(),
             },
-            user_data: user_data(&request.user_data)?,
+            user_data: encode_user_data(&request.user_data)?,
         },
         name,
         power: if request.stays_off { Power::Off } else { Power::Running },
-        tags: tags(&request.tags)?,
+        tags: validate_tags(&request.tags)?,
         recovers: request.recovers,
-        // No guest of it has been started without.
+        // A new instance can be leased at once, because no unleased guest of it can be running.
         is_leased: request.recovers,
         ..blank()
     })
 }
 
-/// What is wanted of no instance.
+/// Returns a record with empty or default values.
 fn blank() -> InstanceRecord {
     InstanceRecord {
         name: String::new(),
@@ -75,7 +77,7 @@ fn blank() -> InstanceRecord {
         first_boot: FirstBootRecord::default(),
         power: Power::Off,
         restarts: 0,
-        patience_s: TIMEOUT_S_USUAL,
+        patience_s: TIMEOUT_S_DEFAULT,
         restore: None,
         machine: String::new(),
         destination: None,
@@ -101,83 +103,85 @@ fn blank() -> InstanceRecord {
     }
 }
 
-/// An instance after a change. `image` is what it was made of, if that is still there.
-pub(crate) fn instance(
+/// Applies an update request to a record. `image` is the instance's source image, if it still exists.
+pub(crate) fn update_instance(
     request: &UpdateInstanceRequest,
-    before: InstanceRecord,
+    current: InstanceRecord,
     image: Option<&ImageRecord>,
-) -> Result<InstanceRecord, Invalid> {
+) -> Result<InstanceRecord, InvalidField> {
     Ok(InstanceRecord {
-        name: request.name.as_deref().map_or(Ok(before.name), host_name)?,
+        name: request.name.as_deref().map_or(Ok(current.name), validate_host_name)?,
         description: request
             .description
             .as_deref()
-            .map_or(Ok(before.description), |wanted| text("description", wanted))?,
-        cpus: request.cpus.map_or(Ok(before.cpus), cpus)?,
-        memory_mib: request.memory_mib.map_or(Ok(before.memory_mib), |wanted| memory(wanted, image))?,
-        recovers: request.recovers.unwrap_or(before.recovers),
-        tags: request.tags.as_ref().map_or(Ok(before.tags), |wanted| tags(&wanted.tags))?,
-        ..before
+            .map_or(Ok(current.description), |requested| validate_text("description", requested))?,
+        cpus: request.cpus.map_or(Ok(current.cpus), validate_cpus)?,
+        memory_mib: request
+            .memory_mib
+            .map_or(Ok(current.memory_mib), |requested| validate_memory(requested, image))?,
+        recovers: request.recovers.unwrap_or(current.recovers),
+        tags: request.tags.as_ref().map_or(Ok(current.tags), |requested| validate_tags(&requested.tags))?,
+        ..current
     })
 }
 
-fn cpus(wanted: u32) -> Result<u32, Invalid> {
-    in_range("cpus", wanted, 1..=CPUS_MAX)
+fn validate_cpus(requested: u32) -> Result<u32, InvalidField> {
+    in_range("cpus", requested, 1..=CPUS_MAX)
 }
 
-fn memory(wanted: u32, image: Option<&ImageRecord>) -> Result<u32, Invalid> {
-    let least = image.map_or(0, |image| image.memory_mib_min).max(MEMORY_MIB_MIN);
-    in_range("memory_mib", wanted, least..=MEMORY_MIB_MAX)
+fn validate_memory(requested: u32, image: Option<&ImageRecord>) -> Result<u32, InvalidField> {
+    let min_mib = image.map_or(0, |image| image.memory_mib_min).max(MEMORY_MIB_MIN);
+    in_range("memory_mib", requested, min_mib..=MEMORY_MIB_MAX)
 }
 
-/// In Base64. What is in it stays out of errors: it may have secrets.
-fn user_data(wanted: &[u8]) -> Result<String, Invalid> {
-    if wanted.len() > USER_DATA_BYTES_MAX {
-        let found = format!("{} bytes", wanted.len());
-        return Err(Invalid::new("user_data", found, format!("at most {USER_DATA_BYTES_MAX} bytes")));
+/// Checks the size of user data and encodes it as Base64. Errors omit the content, which may contain secrets.
+fn encode_user_data(requested: &[u8]) -> Result<String, InvalidField> {
+    if requested.len() > USER_DATA_BYTES_MAX {
+        let found = format!("{} bytes", requested.len());
+        return Err(InvalidField::new("user_data", found, format!("at most {USER_DATA_BYTES_MAX} bytes")));
     }
-    Ok(STANDARD.encode(wanted))
+    Ok(STANDARD.encode(requested))
 }
 
-/// By what a client knows its request again, if it says so.
-pub(crate) fn client_token(wanted: &str) -> Result<Option<&str>, Invalid> {
-    if wanted.len() > TOKEN_BYTES_MAX {
+/// Validates an idempotency token. Returns `None` if it is empty.
+pub(crate) fn validate_client_token(requested: &str) -> Result<Option<&str>, InvalidField> {
+    if requested.len() > TOKEN_BYTES_MAX {
         let accepted = format!("at most {TOKEN_BYTES_MAX} bytes");
-        return Err(Invalid::new("client_token", quoted(wanted), accepted));
+        return Err(InvalidField::new("client_token", quoted(requested), accepted));
     }
-    Ok(Some(wanted).filter(|wanted| !wanted.is_empty()))
+    Ok(Some(requested).filter(|requested| !requested.is_empty()))
 }
 
-/// How long a guest may take to switch itself off.
-pub(crate) fn patience(wanted_s: u32) -> Result<u32, Invalid> {
-    in_range("patience_s", wanted_s, 0..=TIMEOUT_S_MAX)
+/// Validates the time that a guest may take to shut down.
+pub(crate) fn validate_shutdown_timeout(timeout_s: u32) -> Result<u32, InvalidField> {
+    in_range("patience_s", timeout_s, 0..=TIMEOUT_S_MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::examples::{image, refusal};
+    use crate::spec::examples::{error_message, image};
 
     fn named(name: &str) -> CreateInstanceRequest {
         CreateInstanceRequest { name: name.to_owned(), ..CreateInstanceRequest::default() }
     }
 
     #[test]
-    fn instance_has_what_its_image_needs() {
+    fn memory_defaults_to_and_must_meet_image_minimum() {
         let image = ImageRecord { memory_mib_min: 2_048, ..image("debian") };
-        let made = new_instance(&named("Web-1"), Some(&image)).unwrap();
-        assert_eq!((made.name.as_str(), made.cpus, made.memory_mib), ("web-1", 1, 2_048));
-        assert_eq!((made.power, made.first_boot.host_name), (Power::Running, "web-1".to_owned()));
+        let record = new_instance(&named("Web-1"), Some(&image)).unwrap();
+        assert_eq!((record.name.as_str(), record.cpus, record.memory_mib), ("web-1", 1, 2_048));
+        assert_eq!((record.power, record.first_boot.host_name), (Power::Running, "web-1".to_owned()));
         assert_eq!(new_instance(&named(""), None).unwrap().memory_mib, 1_024);
         let small = CreateInstanceRequest { memory_mib: 512, ..named("") };
         assert_eq!(
-            refusal(new_instance(&small, Some(&image))),
+            error_message(new_instance(&small, Some(&image))),
             "memory_mib: 512 is not accepted; accepted: 2048 to 1048576"
         );
     }
 
     #[test]
-    fn what_no_machine_could_run_is_refused() {
+    fn invalid_fields_are_rejected() {
         let long = "x".repeat(300);
         for (request, field) in [
             (named("web_1"), "name"),
@@ -193,21 +197,21 @@ mod tests {
             (CreateInstanceRequest { user_data: vec![7; 65_537], ..named("") }, "user_data"),
             (CreateInstanceRequest { tags: [(String::new(), long)].into(), ..named("") }, "tags"),
         ] {
-            let refused = refusal(new_instance(&request, None));
-            assert!(refused.starts_with(&format!("{field}: ")), "{refused}");
+            let message = error_message(new_instance(&request, None));
+            assert!(message.starts_with(&format!("{field}: ")), "{message}");
         }
-        assert!(refusal(client_token(&"x".repeat(65))).starts_with("client_token: "));
-        assert!(refusal(patience(3_601)).starts_with("patience_s: 3601 "));
+        assert!(error_message(validate_client_token(&"x".repeat(65))).starts_with("client_token: "));
+        assert!(error_message(validate_shutdown_timeout(3_601)).starts_with("patience_s: 3601 "));
     }
 
     #[test]
-    fn update_leaves_what_it_does_not_name() {
-        let made = new_instance(&named("web"), None).unwrap();
-        assert_eq!(instance(&UpdateInstanceRequest::default(), made.clone(), None).unwrap(), made);
+    fn update_keeps_omitted_fields() {
+        let record = new_instance(&named("web"), None).unwrap();
+        assert_eq!(update_instance(&UpdateInstanceRequest::default(), record.clone(), None).unwrap(), record);
         let request = UpdateInstanceRequest { cpus: Some(4), ..UpdateInstanceRequest::default() };
-        let changed = instance(&request, made.clone(), None).unwrap();
-        assert_eq!(changed, InstanceRecord { cpus: 4, ..made.clone() });
+        let updated = update_instance(&request, record.clone(), None).unwrap();
+        assert_eq!(updated, InstanceRecord { cpus: 4, ..record.clone() });
         let request = UpdateInstanceRequest { name: Some(String::new()), ..UpdateInstanceRequest::default() };
-        assert!(refusal(instance(&request, made, None)).starts_with("name: "));
+        assert!(error_message(update_instance(&request, record, None)).starts_with("name: "));
     }
 }

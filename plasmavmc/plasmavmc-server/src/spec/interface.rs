@@ -1,33 +1,37 @@
-//! Network interfaces, as people ask for them. What PrismNET says of ports, it says itself.
+//! Validates requested network interfaces. PrismNET does its own validation of the ports.
 
 use std::net::IpAddr;
 
 use plasmavmc_proto::v1::InterfaceSpec;
 
-use super::{Invalid, at_most, quoted};
+use super::{InvalidField, quoted, validate_len};
 
 const INTERFACES_MAX: usize = 8;
 
-/// Refuses interfaces that no instance could have.
-pub(super) fn interfaces(wanted: &[InterfaceSpec], has_none: bool) -> Result<(), Invalid> {
-    if has_none && !wanted.is_empty() {
-        return Err(Invalid::new("has_no_interface", true, "false, as there are interfaces"));
+/// Checks the number of interfaces and that their fields are consistent.
+pub(super) fn validate_interfaces(
+    specs: &[InterfaceSpec],
+    has_no_interface: bool,
+) -> Result<(), InvalidField> {
+    if has_no_interface && !specs.is_empty() {
+        return Err(InvalidField::new("has_no_interface", true, "false, as there are interfaces"));
     }
-    let mut wanted = at_most("interfaces", wanted, INTERFACES_MAX)?.iter().enumerate();
-    wanted
-        .try_for_each(|(index, spec)| interface(spec).map_err(|invalid| invalid.within("interfaces", index)))
+    let mut specs = validate_len("interfaces", specs, INTERFACES_MAX)?.iter().enumerate();
+    specs.try_for_each(|(index, spec)| {
+        validate_interface(spec).map_err(|invalid| invalid.in_list("interfaces", index))
+    })
 }
 
-fn interface(spec: &InterfaceSpec) -> Result<(), Invalid> {
+fn validate_interface(spec: &InterfaceSpec) -> Result<(), InvalidField> {
     let InterfaceSpec { network, port, address, security_groups } = spec;
-    let is_new = !network.is_empty() || !address.is_empty() || !security_groups.is_empty();
-    if is_new && !port.is_empty() {
+    let describes_new_port = !network.is_empty() || !address.is_empty() || !security_groups.is_empty();
+    if describes_new_port && !port.is_empty() {
         let accepted = "a port alone, which has its network, address and security groups already";
-        return Err(Invalid::new("port", quoted(port), accepted));
+        return Err(InvalidField::new("port", quoted(port), accepted));
     }
     match address.parse::<IpAddr>() {
-        Err(_none) if !address.is_empty() => {
-            Err(Invalid::new("address", quoted(address), "an IP address, such as 10.0.0.5"))
+        Err(_error) if !address.is_empty() => {
+            Err(InvalidField::new("address", quoted(address), "an IP address, such as 10.0.0.5"))
         }
         _ => Ok(()),
     }
@@ -36,20 +40,26 @@ fn interface(spec: &InterfaceSpec) -> Result<(), Invalid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::examples::refusal;
+    use crate::spec::examples::error_message;
 
     #[test]
-    fn port_that_is_there_is_taken_as_it_is() {
+    fn rejects_conflicting_malformed_and_excess_interfaces() {
         let new = InterfaceSpec { address: "10.0.0.5".to_owned(), ..InterfaceSpec::default() };
         let port = InterfaceSpec { port: "web".to_owned(), ..InterfaceSpec::default() };
-        interfaces(&[new.clone(), port.clone()], false).unwrap();
+        validate_interfaces(&[new.clone(), port.clone()], false).unwrap();
         let both = InterfaceSpec { port: "web".to_owned(), ..new.clone() };
-        assert!(refusal(interfaces(&[port, both], false)).starts_with(r#"interfaces[1].port: "web" "#));
-        let wrong = InterfaceSpec { address: "10.0.0.0/8".to_owned(), ..new.clone() };
-        assert!(refusal(interfaces(&[wrong], false)).starts_with("interfaces[0].address: "));
-        assert!(refusal(interfaces(&[new], true)).starts_with("has_no_interface: true "));
         assert!(
-            refusal(interfaces(&[(); 9].map(|()| InterfaceSpec::default()), false)).contains("at most 8")
+            error_message(validate_interfaces(&[port, both], false))
+                .starts_with(r#"interfaces[1].port: "web" "#)
+        );
+        let malformed = InterfaceSpec { address: "10.0.0.0/8".to_owned(), ..new.clone() };
+        assert!(
+            error_message(validate_interfaces(&[malformed], false)).starts_with("interfaces[0].address: ")
+        );
+        assert!(error_message(validate_interfaces(&[new], true)).starts_with("has_no_interface: true "));
+        assert!(
+            error_message(validate_interfaces(&[(); 9].map(|()| InterfaceSpec::default()), false))
+                .contains("at most 8")
         );
     }
 }

@@ -1,14 +1,14 @@
-//! Public keys of SSH, as people bring them.
+//! Validates imported SSH public keys.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use plasmavmc_proto::v1::ImportKeyPairRequest;
 
-use super::{Invalid, needed_name, tags, text_within};
+use super::{InvalidField, validate_required_name, validate_tags, validate_text_with_limit};
 use crate::metadata::records::{KeyPairRecord, Stamp};
 
-/// An RSA key of 16,384 bits has less than half of it.
+/// More than twice the size of a 16,384-bit RSA key.
 const KEY_BYTES_MAX: usize = 8_192;
-/// Those that OpenSSH takes from users, with the number of fields in their keys.
+/// The user key algorithms that OpenSSH accepts, with the number of fields in each key blob.
 const ALGORITHMS: [(&str, usize); 7] = [
     ("ssh-ed25519", 2),
     ("ssh-rsa", 3),
@@ -19,36 +19,42 @@ const ALGORITHMS: [(&str, usize); 7] = [
     ("sk-ecdsa-sha2-nistp256@openssh.com", 4),
 ];
 
-pub(crate) fn key_pair(request: &ImportKeyPairRequest) -> Result<KeyPairRecord, Invalid> {
+pub(crate) fn new_key_pair(request: &ImportKeyPairRequest) -> Result<KeyPairRecord, InvalidField> {
     Ok(KeyPairRecord {
-        public_key: public_key(&request.public_key)?,
-        name: needed_name(&request.name)?,
-        tags: tags(&request.tags)?,
+        public_key: normalize_public_key(&request.public_key)?,
+        name: validate_required_name(&request.name)?,
+        tags: validate_tags(&request.tags)?,
         stamp: Stamp::default(),
     })
 }
 
-/// A public key as `authorized_keys` has it, without options.
-pub(super) fn public_key(text: &str) -> Result<String, Invalid> {
+/// Validates a public key and normalizes it to an `authorized_keys` line without options.
+pub(super) fn normalize_public_key(text: &str) -> Result<String, InvalidField> {
     let text = text.trim_start_matches('\u{feff}').trim();
     let key = &from_rfc_4716(text).unwrap_or_else(|| text.replace('\t', " "));
-    // Who takes the wrong file gives us the private key. It is not shown, wherever the error goes.
-    let refused = || {
+    // Never echo the input: a user who picks the wrong file sends the private key.
+    let invalid_key = || {
         let found = format!("a text of {} bytes", key.len());
-        Invalid::new("public_key", found, "a public key of SSH, such as what is in ~/.ssh/id_ed25519.pub")
+        InvalidField::new(
+            "public_key",
+            found,
+            "a public key of SSH, such as what is in ~/.ssh/id_ed25519.pub",
+        )
     };
     let mut parts = key.split_whitespace();
-    let (algorithm, data) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
-    let data = STANDARD.decode(data).map_err(|_no_base64| refused())?;
-    let fields = fields(&data).unwrap_or_default();
+    let algorithm = parts.next().unwrap_or_default();
+    let data = parts.next().unwrap_or_default();
+    let data = STANDARD.decode(data).map_err(|_no_base64| invalid_key())?;
+    let fields = split_fields(&data).unwrap_or_default();
     if !ALGORITHMS.contains(&(algorithm, fields.len())) || fields.first() != Some(&algorithm.as_bytes()) {
-        return Err(refused());
+        return Err(invalid_key());
     }
-    text_within("public_key", key, KEY_BYTES_MAX).map_err(|_too_much| refused())
+    validate_text_with_limit("public_key", key, KEY_BYTES_MAX).map_err(|_invalid| invalid_key())
 }
 
-/// The fields of a whole key, each behind its length. The first is the name of its algorithm (RFC 4253 §6.6).
-fn fields(mut data: &[u8]) -> Option<Vec<&[u8]>> {
+/// Splits a key blob into its length-prefixed fields, or returns `None` if it is truncated. The first field
+/// is the algorithm's name (RFC 4253 §6.6).
+fn split_fields(mut data: &[u8]) -> Option<Vec<&[u8]>> {
     let mut fields = Vec::new();
     while !data.is_empty() {
         let (length, rest) = data.split_first_chunk::<4>()?;
@@ -66,57 +72,62 @@ fn from_rfc_4716(text: &str) -> Option<String> {
         .strip_suffix("---- END SSH2 PUBLIC KEY ----")?;
     let unfolded = body.replace("\r\n", "\n").replace('\r', "\n").replace("\\\n", "");
     let encoded: String = unfolded.lines().filter(|line| !line.contains(':')).map(str::trim).collect();
-    Some(format!("{} {encoded}", str::from_utf8(fields(&STANDARD.decode(&encoded).ok()?)?.first()?).ok()?))
+    let blob = STANDARD.decode(&encoded).ok()?;
+    let blob_fields = split_fields(&blob)?;
+    let algorithm = str::from_utf8(blob_fields.first()?).ok()?;
+    Some(format!("{algorithm} {encoded}"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::examples::refusal;
+    use crate::spec::examples::error_message;
 
     const KEY: &str =
         "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOn/ACFTNs4yUz5fju00shcGYc5Du7fwDEdojMhbA6H9 ada@example";
 
-    fn of(public_key: &str) -> Result<KeyPairRecord, Invalid> {
-        let (name, public_key) = ("ada".to_owned(), public_key.to_owned());
-        key_pair(&ImportKeyPairRequest { name, public_key, ..ImportKeyPairRequest::default() })
+    fn import(public_key: &str) -> Result<KeyPairRecord, InvalidField> {
+        let name = "ada".to_owned();
+        let public_key = public_key.to_owned();
+        new_key_pair(&ImportKeyPairRequest { name, public_key, ..ImportKeyPairRequest::default() })
     }
 
     #[test]
-    fn key_is_kept_as_its_owner_has_it() {
-        assert_eq!(of(&format!("{KEY}\n")).unwrap().public_key, KEY);
+    fn key_is_stored_with_its_optional_comment() {
+        assert_eq!(import(&format!("{KEY}\n")).unwrap().public_key, KEY);
         let bare = KEY.strip_suffix(" ada@example").unwrap();
-        assert_eq!(of(bare).unwrap().public_key, bare);
+        assert_eq!(import(bare).unwrap().public_key, bare);
     }
 
     #[test]
-    fn private_key_is_refused_without_showing_it() {
-        let other = KEY.replacen("ssh-ed25519", "ssh-rsa", 1);
-        let several = format!("{KEY}\n{KEY}");
-        for wrong in [
+    fn invalid_key_is_rejected_without_echoing_it() {
+        let wrong_algorithm = KEY.replacen("ssh-ed25519", "ssh-rsa", 1);
+        let two_keys = format!("{KEY}\n{KEY}");
+        for input in [
             "",
             "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n",
-            &other,
-            &several,
+            &wrong_algorithm,
+            &two_keys,
             "ssh-ed25519 AAAA",
             "ssh-dss AAAAB3NzaC1kc3M=",
         ] {
-            let refused = refusal(of(wrong));
-            let expected = format!("public_key: a text of {} bytes is not accepted", wrong.trim().len());
-            assert!(refused.starts_with(&expected) && !refused.contains("b3Blb"), "{refused}");
+            let message = error_message(import(input));
+            let expected = format!("public_key: a text of {} bytes is not accepted", input.trim().len());
+            assert!(message.starts_with(&expected) && !message.contains("b3Blb"), "{message}");
         }
     }
 
     #[test]
-    fn key_is_read_as_people_save_it_but_never_in_part() {
+    fn accepts_common_file_formats_but_not_truncated_keys() {
         let encoded = STANDARD.encode([b"\0\0\0\x0bssh-ed25519\0\0\0\x20".as_slice(), &[7; 32]].concat());
-        let (line, (first, second)) = (format!("ssh-ed25519 {encoded}"), encoded.split_at(40));
+        let line = format!("ssh-ed25519 {encoded}");
+        let (first, second) = encoded.split_at(40);
         let putty = format!(
             "---- BEGIN SSH2 PUBLIC KEY ----\r\nComment: one \\\r\ntwo\r\n{first}\r\n{second}\r\n---- END SSH2 PUBLIC KEY ----\r\n"
         );
-        for saved in [format!("\u{feff}{line}\r\n"), line.replace(' ', "\t"), putty] {
-            assert_eq!(public_key(&saved).unwrap(), line);
+        for file_content in [format!("\u{feff}{line}\r\n"), line.replace(' ', "\t"), putty] {
+            assert_eq!(normalize_public_key(&file_content).unwrap(), line);
         }
-        assert!((0..line.len()).all(|length| public_key(&line[..length]).is_err()));
+        assert!((0..line.len()).all(|length| normalize_public_key(&line[..length]).is_err()));
     }
 }

@@ -1,34 +1,34 @@
-//! Quotas, as operators ask for them.
+//! Validates requested quota limits.
 
 use std::collections::{BTreeMap, HashMap};
 
 use photon_records::Countable as _;
 
-use super::{Invalid, quoted};
+use super::{InvalidField, quoted};
 use crate::quota::Quota;
 
-/// How much there may be of what.
-pub(crate) fn limits(wanted: &HashMap<String, u64>) -> Result<Vec<(Quota, u64)>, Invalid> {
-    let read = |(named, limit): (&String, &u64)| {
-        let quota = Quota::ALL.into_iter().find(|quota| quota.name() == named);
+/// Parses quota names and returns each quota with its limit.
+pub(crate) fn parse_limits(requested: &HashMap<String, u64>) -> Result<Vec<(Quota, u64)>, InvalidField> {
+    let parse = |(name, limit): (&String, &u64)| {
+        let quota = Quota::ALL.into_iter().find(|quota| quota.name() == name);
         let accepted = || Quota::ALL.map(Quota::name).join(", ");
-        let quota = quota.ok_or_else(|| Invalid::new("limits", quoted(named), accepted()))?;
+        let quota = quota.ok_or_else(|| InvalidField::new("limits", quoted(name), accepted()))?;
         Ok((quota, *limit))
     };
-    // The same request gets the same answer.
-    wanted.iter().collect::<BTreeMap<_, _>>().into_iter().map(read).collect()
+    // Sort the names, so that the result and any error are deterministic.
+    requested.iter().collect::<BTreeMap<_, _>>().into_iter().map(parse).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::spec::examples::refusal;
+    use crate::spec::examples::error_message;
 
     #[test]
-    fn refusal_tells_what_there_is() {
+    fn unknown_quota_error_lists_valid_names() {
         let limit = |name: &str| HashMap::from([(name.to_owned(), 7)]);
-        assert_eq!(limits(&limit("volume_gib")).unwrap(), [(Quota::VolumeGib, 7)]);
-        let refused = refusal(limits(&limit("disks")));
-        assert!(refused.starts_with(r#"limits: "disks" is not accepted; accepted: instances, cpus, "#));
+        assert_eq!(parse_limits(&limit("volume_gib")).unwrap(), [(Quota::VolumeGib, 7)]);
+        let message = error_message(parse_limits(&limit("disks")));
+        assert!(message.starts_with(r#"limits: "disks" is not accepted; accepted: instances, cpus, "#));
     }
 }

@@ -1,18 +1,18 @@
-//! Snapshots, as people ask for them.
+//! Validates requests to create snapshots.
 
 use std::collections::BTreeSet;
 
 use plasmavmc_proto::v1::CreateSnapshotRequest;
 use uuid::Uuid;
 
-use super::{Invalid, name, text};
+use super::{InvalidField, validate_name, validate_text};
 use crate::metadata::records::{SnapshotRecord, SnapshotState, Stamp};
 
-/// A new snapshot, without what it is of.
-pub(crate) fn snapshot(request: &CreateSnapshotRequest) -> Result<SnapshotRecord, Invalid> {
+/// Builds a new snapshot's record. The caller fills in the instance and volumes.
+pub(crate) fn new_snapshot(request: &CreateSnapshotRequest) -> Result<SnapshotRecord, InvalidField> {
     Ok(SnapshotRecord {
-        name: name(&request.name)?,
-        description: text("description", &request.description)?,
+        name: validate_name(&request.name)?,
+        description: validate_text("description", &request.description)?,
         instance: Uuid::nil(),
         volumes: BTreeSet::new(),
         state: SnapshotState::Wanted,

@@ -1,4 +1,5 @@
-//! Watched caches of instance status from all nodes. Listing instances reads only their records, and waiting needs no polling.
+//! Watched caches of instance status from all nodes. Listing instances reads only their records, and waiting
+//! needs no polling.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,83 +14,82 @@ use crate::{
     hosts::{Host, Hosts},
     metadata::{
         ServiceStore, keys,
-        records::{GuestRecord, InstanceRecord, MachineRecord},
+        records::{GuestRecord, InstanceRecord, NodeRecord},
     },
 };
 
-/// Some hundred bytes each.
-const GUESTS: CacheLimits = CacheLimits { records_max: 500_000, bytes_max: 256 << 20 };
+/// Each status record takes a few hundred bytes.
+const GUEST_CACHE_LIMITS: CacheLimits = CacheLimits { records_max: 500_000, bytes_max: 256 << 20 };
 
-/// What machines say, as this process knows it. Clones share the copies.
+/// This process's cache of the nodes' status reports. Clones share the cache.
 #[derive(Clone)]
 pub(crate) struct Guests {
     guests: Arc<Cache>,
-    /// The machines whose processes run.
-    machines: Arc<Cache>,
+    /// The records of the nodes whose server process is running.
+    nodes: Arc<Cache>,
     hosts: Hosts,
 }
 
-/// What was known at one moment.
+/// A point-in-time view of the status caches.
 pub(crate) struct Observation {
     guests: Arc<Snapshot>,
-    machines: Arc<Snapshot>,
+    nodes: Arc<Snapshot>,
     pub(crate) hosts: Arc<BTreeMap<String, Host>>,
 }
 
 impl Guests {
-    /// Starts to follow the store. Needs a tokio runtime.
+    /// Starts watching the store. Requires a Tokio runtime.
     pub(crate) fn follow(store: &ServiceStore, hosts: Hosts) -> Self {
         let follow = |prefix, limits| Arc::new(Cache::start(Arc::new(store.clone()), prefix, limits));
-        let machines = follow(keys::MACHINES, CacheLimits::default());
-        Self { guests: follow(keys::GUESTS, GUESTS), machines, hosts }
+        let nodes = follow(keys::NODES, CacheLimits::default());
+        Self { guests: follow(keys::GUESTS, GUEST_CACHE_LIMITS), nodes, hosts }
     }
 
-    /// What is known now. Right after the start, it waits until something is.
-    pub(crate) async fn sight(&self) -> Result<Observation, StoreError> {
+    /// Returns the current view. Right after startup, waits for the caches to load.
+    pub(crate) async fn observe(&self) -> Result<Observation, StoreError> {
         until_known(&self.guests).await?;
-        until_known(&self.machines).await?;
+        until_known(&self.nodes).await?;
         let hosts = self.hosts.all().await?;
-        Ok(Observation { guests: self.guests.snapshot(), machines: self.machines.snapshot(), hosts })
+        Ok(Observation { guests: self.guests.snapshot(), nodes: self.nodes.snapshot(), hosts })
     }
 
-    /// Tells whenever a machine has said something new of an instance.
+    /// Returns a receiver that is notified whenever a node updates an instance's status.
     pub(crate) fn changes(&self) -> watch::Receiver<Version> {
         self.guests.versions()
     }
 
-    /// When the machine has said something of an instance the last time.
-    pub(crate) fn version(&self, machine: &str, instance: Uuid) -> Version {
+    /// Returns the store version of a node's latest report on an instance.
+    pub(crate) fn version(&self, node: &str, instance: Uuid) -> Version {
         let guests = self.guests.snapshot();
-        guests.get(&keys::guest(machine, instance)).map_or(Version::ABSENT, |found| found.version)
+        guests.get(&keys::guest(node, instance)).map_or(Version::ABSENT, |stored| stored.version)
     }
 }
 
 impl Observation {
-    /// The same, as if no node had reported on its instances.
+    /// Returns this view with all instance reports removed.
     pub(crate) fn without_reports(self) -> Self {
         Self { guests: Arc::default(), ..self }
     }
 
-    /// What an instance does.
-    pub(crate) fn standing(&self, id: Uuid, record: &InstanceRecord) -> InstanceStatus {
+    pub(crate) fn instance_status(&self, id: Uuid, record: &InstanceRecord) -> InstanceStatus {
         let guest = self.guests.entity::<GuestRecord>(&keys::guest(&record.machine, id));
         let guest = guest.unwrap_or_else(|error| {
-            // Its machine is newer than this process.
+            // The node runs a newer release than this process.
             tracing::debug!(error = %chain(&error), "what a machine says of an instance is passed over");
             None
         });
-        InstanceStatus::new(record, guest, self.has(&record.machine))
+        InstanceStatus::new(record, guest, self.is_node_up(&record.machine))
     }
 
-    /// Whether a machine is there: it lives, and its process runs.
-    pub(crate) fn has(&self, machine: &str) -> bool {
-        let lives = self.hosts.get(machine).is_some_and(|host| !host.is_dead);
-        lives && self.machines.get(&keys::machine(machine)).is_some()
+    /// Returns whether a node is alive and its server process is running.
+    pub(crate) fn is_node_up(&self, node: &str) -> bool {
+        let is_alive = self.hosts.get(node).is_some_and(|host| !host.is_dead);
+        is_alive && self.nodes.get(&keys::node(node)).is_some()
     }
 
-    /// When a machine has told the last time by which records it works; 0: its process does not run.
-    pub(crate) fn reported_unix_ms(&self, machine: &str) -> u64 {
-        let found = self.machines.entity::<MachineRecord>(&keys::machine(machine));
-        found.ok().flatten().map_or(0, |record| record.reported_unix_ms)
+    /// Returns when a node last reported its applied version, or 0 if its server process is not running.
+    pub(crate) fn reported_unix_ms(&self, node: &str) -> u64 {
+        let stored = self.nodes.entity::<NodeRecord>(&keys::node(node));
+        stored.ok().flatten().map_or(0, |record| record.reported_unix_ms)
     }
 }

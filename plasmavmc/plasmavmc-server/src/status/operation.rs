@@ -1,7 +1,8 @@
-//! Operations: the ways of instances to what they are to be.
+//! Operations, which track the asynchronous changes of instances.
 //!
-//! Each change of an instance has a number, its generation, and its machine tells which one it has made real. So an operation is nothing
-//! but an instance and a generation, and nobody has to keep a record of it, or to end it.
+//! Each change of an instance has a generation number, and the node reports the generation that it has
+//! applied. An operation is therefore just an instance ID and a generation: it needs no record of its own and
+//! no explicit completion.
 
 use std::{fmt, str::FromStr};
 
@@ -11,48 +12,49 @@ use uuid::Uuid;
 use super::InstanceStatus;
 use crate::metadata::records::{InstanceRecord, Power};
 
-/// How long a machine may take for a change, beside the guest's own time to switch itself off. An image may be large, and storage far away.
-const MACHINE_AT_MOST_MS: u64 = 30 * 60 * 1_000;
+/// How long a node may take to apply a change, in addition to the guest's shutdown timeout. It allows for
+/// fetching a large image from remote storage.
+const CHANGE_TIMEOUT_MS: u64 = 30 * 60 * 1_000;
 
-/// The same for a move or a restore, which may copy terabytes.
-const COPY_AT_MOST_MS: u64 = 48 * 3_600 * 1_000;
+/// The timeout for a move or a restore from a backup, which may copy terabytes.
+const COPY_TIMEOUT_MS: u64 = 48 * 3_600 * 1_000;
 
-/// The way of an instance to one of its generations. As text, it is the operation's id.
+/// The transition of an instance to one of its generations. Its `Display` form is the operation's ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Operation {
     pub(crate) instance: Uuid,
     pub(crate) generation: u64,
 }
 
-/// What an operation is for. The record of an instance says it of the last one.
+/// The change that an operation applies. An instance's record describes only the latest one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Order {
+pub(crate) struct RequestedChange {
     pub(crate) change: String,
     pub(crate) began_unix_ms: u64,
-    /// It has ended by then, one way or the other.
+    /// The operation counts as failed if it is not done by this time.
     pub(crate) deadline_unix_ms: u64,
     power: Power,
 }
 
-/// What ends an operation before it is done.
+/// How to cancel an unfinished operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Remedy {
-    /// What was to be created is deleted.
+pub(crate) enum CancelAction {
+    /// Delete the instance that is being created.
     Delete,
-    /// What was to be switched off runs on.
-    RunOn,
-    /// What was to move stays.
-    Stay,
+    /// Keep running the instance that is being stopped.
+    KeepRunning,
+    /// Keep the instance that is being moved on its current node.
+    CancelMove,
 }
 
-/// How far an operation is.
+/// The state of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Running,
     Done,
-    /// For this reason.
+    /// Holds the failure reason.
     Failed(String),
-    /// Something newer is wanted, which leaves no room for it.
+    /// A newer, conflicting change has replaced the operation.
     Superseded,
 }
 
@@ -74,27 +76,27 @@ impl FromStr for Operation {
     }
 }
 
-impl Order {
-    /// The last one of an instance.
-    pub(crate) fn last(record: &InstanceRecord) -> Self {
+impl RequestedChange {
+    /// Returns the latest change of an instance.
+    pub(crate) fn latest(record: &InstanceRecord) -> Self {
         let InstanceRecord { change, changed_unix_ms: began_unix_ms, patience_s, power, .. } = record;
         let copies_disks = change == "move" || (change == "create" && record.image.is_none());
-        let at_most_ms =
-            if copies_disks { COPY_AT_MOST_MS } else { MACHINE_AT_MOST_MS } + 1_000 * u64::from(*patience_s);
-        let deadline_unix_ms = began_unix_ms.saturating_add(at_most_ms);
+        let base_timeout_ms = if copies_disks { COPY_TIMEOUT_MS } else { CHANGE_TIMEOUT_MS };
+        let timeout_ms = base_timeout_ms + 1_000 * u64::from(*patience_s);
+        let deadline_unix_ms = began_unix_ms.saturating_add(timeout_ms);
         Self { change: change.clone(), began_unix_ms: *began_unix_ms, deadline_unix_ms, power: *power }
     }
 
-    /// How this is cancelled while it is under way; or why it cannot be.
-    pub(crate) fn remedy(&self, state: State) -> Result<Remedy, &'static str> {
+    /// Returns how to cancel this change while it is in progress, or the reason why that is impossible.
+    pub(crate) fn cancel_action(&self, state: State) -> Result<CancelAction, &'static str> {
         match (self.change.as_str(), state) {
-            ("create", _) => Ok(Remedy::Delete),
-            ("stop", State::Running | State::Stopping) => Ok(Remedy::RunOn),
+            ("create", _) => Ok(CancelAction::Delete),
+            ("stop", State::Running | State::Stopping) => Ok(CancelAction::KeepRunning),
             ("stop", _) => Err("the guest does not run any more; start the instance instead"),
             ("restart", _) => {
                 Err("the guest was asked to switch itself off already, and is started again then")
             }
-            ("move", _) => Ok(Remedy::Stay),
+            ("move", _) => Ok(CancelAction::CancelMove),
             ("delete", _) => Err("a deletion cannot be undone"),
             ("restore", _) => Err("partly restored disks are unusable; restore another snapshot instead"),
             _ => Err("it takes a moment only; change the instance back instead"),
@@ -103,44 +105,46 @@ impl Order {
 }
 
 impl Operation {
-    /// What it is for, if the instance's record still says so.
-    pub(crate) fn order(self, record: &InstanceRecord) -> Option<Order> {
-        (record.generation == self.generation).then(|| Order::last(record))
+    /// Returns this operation's change, if it is still the latest one in `record`.
+    pub(crate) fn requested_change(self, record: &InstanceRecord) -> Option<RequestedChange> {
+        (record.generation == self.generation).then(|| RequestedChange::latest(record))
     }
 
-    /// How far it is. Where `order` is not known any more, what the last one was for decides.
+    /// Determines the operation's state. If its own change is no longer known, the record's latest change
+    /// decides whether it was superseded.
     pub(crate) fn outcome(
         self,
-        order: Option<&Order>,
-        (record, standing): (&InstanceRecord, &InstanceStatus),
+        requested: Option<&RequestedChange>,
+        (record, status): (&InstanceRecord, &InstanceStatus),
         now_unix_ms: u64,
     ) -> Outcome {
-        let is_overtaken = record.generation > self.generation && overtakes(record, order);
-        if standing.generation < self.generation {
-            let is_late = order.is_some_and(|order| now_unix_ms >= order.deadline_unix_ms);
-            return match (is_overtaken, is_late) {
+        let is_superseded = record.generation > self.generation && supersedes(record, requested);
+        if status.generation < self.generation {
+            let is_overdue = requested.is_some_and(|requested| now_unix_ms >= requested.deadline_unix_ms);
+            return match (is_superseded, is_overdue) {
                 (true, _) => Outcome::Superseded,
-                (false, true) => Outcome::Failed(format!("it took too long; {}", standing.reason)),
+                (false, true) => Outcome::Failed(format!("it took too long; {}", status.reason)),
                 (false, false) => Outcome::Running,
             };
         }
-        match standing.generation > self.generation && is_overtaken {
+        match status.generation > self.generation && is_superseded {
             true => Outcome::Superseded,
-            false if standing.has_failed => Outcome::Failed(standing.reason.clone()),
+            false if status.has_failed => Outcome::Failed(status.reason.clone()),
             false => Outcome::Done,
         }
     }
 }
 
-/// Whether what is wanted now contradicts what was wanted by an earlier order. Most changes add up.
-fn overtakes(record: &InstanceRecord, order: Option<&Order>) -> bool {
+/// Returns whether the current desired state conflicts with an earlier change. Most changes are cumulative
+/// and do not conflict.
+fn supersedes(record: &InstanceRecord, requested: Option<&RequestedChange>) -> bool {
     record.is_going
-        || match order {
-            Some(order) => is_about_power(&order.change) && order.power != record.power,
-            None => is_about_power(&record.change),
+        || match requested {
+            Some(requested) => is_power_change(&requested.change) && requested.power != record.power,
+            None => is_power_change(&record.change),
         }
 }
 
-fn is_about_power(change: &str) -> bool {
+fn is_power_change(change: &str) -> bool {
     matches!(change, "create" | "start" | "stop" | "restart" | "pause" | "resume")
 }

@@ -1,4 +1,4 @@
-//! What people are told, by what is wanted and what a machine says.
+//! Tests of the statuses and operation outcomes derived from records and node reports.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use uuid::Uuid;
 use super::*;
 use crate::metadata::records::{FirstBootRecord, Power, Stamp};
 
-const BEGAN: u64 = 1_000;
+const CHANGED_UNIX_MS: u64 = 1_000;
 
-/// An instance that is to be so, and was changed last for this.
+/// Returns an instance record with the given desired power state and latest change.
 fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
     InstanceRecord {
         hardware: None,
@@ -42,7 +42,7 @@ fn instance(power: Power, generation: u64, change: &str) -> InstanceRecord {
         tags: BTreeMap::new(),
         generation,
         change: change.to_owned(),
-        changed_unix_ms: BEGAN,
+        changed_unix_ms: CHANGED_UNIX_MS,
         is_going: false,
         token: String::new(),
         stamp: Stamp::default(),
@@ -61,26 +61,32 @@ fn guest(generation: u64, state: GuestState) -> Option<GuestRecord> {
 }
 
 #[test]
-fn machine_that_is_away_says_nothing_any_more() {
+fn status_reflects_node_availability_and_deletion() {
     let record = instance(Power::Running, 1, "create");
     let running = InstanceStatus::new(&record, guest(1, GuestState::Running), true);
     assert_eq!((running.state, running.reason.as_str(), running.since_unix_ms), (State::Running, "so", 5));
-    let lost = InstanceStatus::new(&record, guest(1, GuestState::Running), false);
-    assert_eq!((lost.state, lost.since_unix_ms, lost.generation), (State::Unknown, 0, 1));
-    assert_eq!(lost.reason, "node host-1 is down; the instance was running");
-    let new = InstanceStatus::new(&record, None, true);
-    assert_eq!((new.state, new.since_unix_ms, new.generation), (State::Preparing, BEGAN, 0));
-    let going = InstanceRecord { is_going: true, ..record };
-    for is_there in [true, false] {
-        assert_eq!(InstanceStatus::new(&going, guest(1, GuestState::Off), is_there).state, State::Deleting);
+    let node_down = InstanceStatus::new(&record, guest(1, GuestState::Running), false);
+    assert_eq!((node_down.state, node_down.since_unix_ms, node_down.generation), (State::Unknown, 0, 1));
+    assert_eq!(node_down.reason, "node host-1 is down; the instance was running");
+    let unreported = InstanceStatus::new(&record, None, true);
+    assert_eq!(
+        (unreported.state, unreported.since_unix_ms, unreported.generation),
+        (State::Preparing, CHANGED_UNIX_MS, 0)
+    );
+    let deleting = InstanceRecord { is_going: true, ..record };
+    for is_node_up in [true, false] {
+        assert_eq!(
+            InstanceStatus::new(&deleting, guest(1, GuestState::Off), is_node_up).state,
+            State::Deleting
+        );
     }
     for guest in [guest(1, GuestState::Off), None] {
-        let left = InstanceStatus::new(&going, guest, false);
-        assert!(left.reason.ends_with(": photon vm machine remove host-1"), "{}", left.reason);
+        let status = InstanceStatus::new(&deleting, guest, false);
+        assert!(status.reason.ends_with(": photon vm machine remove host-1"), "{}", status.reason);
     }
 }
 
-/// What becomes of the operation of generation 5, that was for `change`.
+/// Returns the outcome of an operation that requested `change` at generation 5.
 fn outcome(
     change: (&str, Power),
     latest: &InstanceRecord,
@@ -88,46 +94,48 @@ fn outcome(
     now_unix_ms: u64,
 ) -> Outcome {
     let operation = Operation { instance: Uuid::nil(), generation: 5 };
-    let order = operation.order(&instance(change.1, 5, change.0));
-    let standing = InstanceStatus::new(latest, guest, true);
-    operation.outcome(order.as_ref(), (latest, &standing), now_unix_ms)
+    let requested = operation.requested_change(&instance(change.1, 5, change.0));
+    let status = InstanceStatus::new(latest, guest, true);
+    operation.outcome(requested.as_ref(), (latest, &status), now_unix_ms)
 }
 
 #[test]
-fn operation_ends_when_its_machine_has_that_generation() {
-    let (start, record) = (("start", Power::Running), instance(Power::Running, 5, "start"));
-    let ends = |guest, now| outcome(start, &record, guest, now);
-    assert_eq!(ends(None, BEGAN), Outcome::Running);
-    assert_eq!(ends(guest(4, GuestState::Failed), BEGAN), Outcome::Running);
-    assert_eq!(ends(guest(5, GuestState::Running), BEGAN), Outcome::Done);
-    assert_eq!(ends(guest(5, GuestState::Failed), BEGAN), Outcome::Failed("so".to_owned()));
-    // It does not last for ever.
-    let late = ends(guest(4, GuestState::Preparing), BEGAN + 31 * 60 * 1_000);
-    assert_eq!(late, Outcome::Failed("it took too long; so".to_owned()));
+fn operation_ends_when_node_reports_its_generation() {
+    let start = ("start", Power::Running);
+    let record = instance(Power::Running, 5, "start");
+    let outcome_at = |guest, now| outcome(start, &record, guest, now);
+    assert_eq!(outcome_at(None, CHANGED_UNIX_MS), Outcome::Running);
+    assert_eq!(outcome_at(guest(4, GuestState::Failed), CHANGED_UNIX_MS), Outcome::Running);
+    assert_eq!(outcome_at(guest(5, GuestState::Running), CHANGED_UNIX_MS), Outcome::Done);
+    assert_eq!(outcome_at(guest(5, GuestState::Failed), CHANGED_UNIX_MS), Outcome::Failed("so".to_owned()));
+    // The operation fails at its deadline.
+    let overdue = outcome_at(guest(4, GuestState::Preparing), CHANGED_UNIX_MS + 31 * 60 * 1_000);
+    assert_eq!(overdue, Outcome::Failed("it took too long; so".to_owned()));
 }
 
 #[test]
-fn newer_change_ends_an_operation_only_if_it_contradicts() {
-    let (start, attach) = (("start", Power::Running), ("attach volume", Power::Running));
+fn only_conflicting_change_supersedes_operation() {
+    let start = ("start", Power::Running);
+    let attach = ("attach volume", Power::Running);
     let stopped = instance(Power::Off, 6, "stop");
-    let ahead = || guest(6, GuestState::Off);
-    assert_eq!(outcome(start, &stopped, guest(4, GuestState::Off), BEGAN), Outcome::Superseded);
-    assert_eq!(outcome(start, &stopped, ahead(), BEGAN), Outcome::Superseded);
-    // It was done before that.
-    assert_eq!(outcome(start, &stopped, guest(5, GuestState::Running), BEGAN), Outcome::Done);
-    assert_eq!(outcome(attach, &stopped, guest(4, GuestState::Off), BEGAN), Outcome::Running);
-    assert_eq!(outcome(attach, &stopped, ahead(), BEGAN), Outcome::Done);
-    let going = InstanceRecord { is_going: true, ..instance(Power::Off, 6, "delete") };
-    assert_eq!(outcome(attach, &going, ahead(), BEGAN), Outcome::Superseded);
+    let newer_report = || guest(6, GuestState::Off);
+    assert_eq!(outcome(start, &stopped, guest(4, GuestState::Off), CHANGED_UNIX_MS), Outcome::Superseded);
+    assert_eq!(outcome(start, &stopped, newer_report(), CHANGED_UNIX_MS), Outcome::Superseded);
+    // The start completed before the stop was applied.
+    assert_eq!(outcome(start, &stopped, guest(5, GuestState::Running), CHANGED_UNIX_MS), Outcome::Done);
+    assert_eq!(outcome(attach, &stopped, guest(4, GuestState::Off), CHANGED_UNIX_MS), Outcome::Running);
+    assert_eq!(outcome(attach, &stopped, newer_report(), CHANGED_UNIX_MS), Outcome::Done);
+    let deleting = InstanceRecord { is_going: true, ..instance(Power::Off, 6, "delete") };
+    assert_eq!(outcome(attach, &deleting, newer_report(), CHANGED_UNIX_MS), Outcome::Superseded);
 }
 
 #[test]
-fn id_of_an_operation_is_read_back() {
+fn operation_id_round_trips() {
     let operation = Operation { instance: Uuid::from_u128(7), generation: 12 };
     let id = operation.to_string();
     assert_eq!(id, "00000000-0000-0000-0000-000000000007.12");
     assert_eq!(id.parse(), Ok(operation));
-    for wrong in ["", "7", "7.1", "00000000-0000-0000-0000-000000000007.", "x.y"] {
-        assert!(wrong.parse::<Operation>().is_err(), "{wrong}");
+    for input in ["", "7", "7.1", "00000000-0000-0000-0000-000000000007.", "x.y"] {
+        assert!(input.parse::<Operation>().is_err(), "{input}");
     }
 }

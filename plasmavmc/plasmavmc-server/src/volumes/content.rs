@@ -14,19 +14,20 @@ use uuid::Uuid;
 
 use super::{NbdDisk, VolumeError, Volumes, files};
 use crate::images::{
-    files::apart,
+    files::run_blocking,
     tools::{STDIN, STDOUT, stdin_as},
 };
 
-/// Disks are read in pieces of this size. Stored backups depend on it.
+/// Disks are read in chunks of this size. The format of stored backups depends on it.
 pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
-/// A volume that is being written. It has no name, and leaves nothing behind, until it is [committed](Volumes::commit).
+/// A volume that is being written. It has no name, and leaves nothing behind, until it is
+/// [committed](Volumes::commit).
 #[derive(Debug)]
 pub(crate) struct StagedVolume {
     id: Uuid,
-    whole: WholeFile,
-    folder: PathBuf,
+    new_file: WholeFile,
+    dir: PathBuf,
     disk: Option<NbdDisk>,
 }
 
@@ -35,73 +36,74 @@ impl StagedVolume {
         let disk = match self.disk.take() {
             Some(disk) => disk,
             None => {
-                NbdDisk::open(
-                    &self.folder,
-                    &self.whole.file()?,
-                    None,
-                    &["--detect-zeroes=on", "--cache=writeback", &stdin_as("qcow2")],
-                )
-                .await?
+                let file = self.new_file.file()?;
+                let image = stdin_as("qcow2");
+                let arguments = ["--detect-zeroes=on", "--cache=writeback", image.as_str()];
+                NbdDisk::open(&self.dir, &file, None, &arguments).await?
             }
         };
         self.disk.insert(disk).write(offset, data).await
     }
 
-    /// Keeps what was written so far as a snapshot.
+    /// Creates a snapshot of the data written so far.
     pub(crate) async fn snapshot(&mut self, name: Uuid) -> Result<(), VolumeError> {
-        files::change(self.file().await?, &["snapshot", "-q", "-c", &name.to_string()], None).await
+        files::modify(self.file().await?, &["snapshot", "-q", "-c", &name.to_string()], None).await
     }
 
-    /// The qcow2 file, with all that was written.
+    /// Flushes all writes and returns the qcow2 file.
     pub(crate) async fn file(&mut self) -> io::Result<File> {
         if let Some(disk) = self.disk.take() {
             disk.close().await?;
         }
-        self.whole.file()
+        self.new_file.file()
     }
 }
 
 impl Volumes {
-    /// Opens a snapshot, also while a guest runs: its clusters never change. Without one, opens the volume itself and locks writers out.
+    /// Opens a snapshot for reading. This is safe while a guest runs, because a snapshot's clusters never
+    /// change. Without `snapshot`, opens the volume itself and locks out writers.
     pub(crate) async fn read(&self, id: Uuid, snapshot: Option<Uuid>) -> Result<NbdDisk, VolumeError> {
         let (file, _header) = files::open(self.path(id)).await?;
         let mut image: Value = json!({ "driver": "qcow2", "force-share": snapshot.is_some(), "file": { "driver": "file", "filename": STDIN }, "backing": null });
         let mut base = None;
-        if let Some((path, format)) = self.base(id)? {
-            // The tool opens it once more, and does not get to its folder.
+        if let Some((path, format)) = self.backing_image(id)? {
+            // `qemu-nbd` has no access to the image's directory, so it reopens the file through its
+            // descriptor, which needs read permission.
             base.insert(File::open(path)?).set_permissions(Permissions::from_mode(0o444))?;
             image["backing"] = json!({ "driver": format, "file": { "driver": "file", "filename": STDOUT }, "backing": null });
         }
-        let (image, load) =
-            (format!("json:{image}"), snapshot.map(|name| format!("--load-snapshot=snapshot.name={name}")));
-        let arguments: Vec<&str> = ["--read-only", &image].into_iter().chain(load.as_deref()).collect();
-        Ok(NbdDisk::open(&self.folder(), &file, base.as_ref(), &arguments).await?)
+        let image = format!("json:{image}");
+        let load_snapshot_arg = snapshot.map(|name| format!("--load-snapshot=snapshot.name={name}"));
+        let arguments: Vec<&str> =
+            ["--read-only", &image].into_iter().chain(load_snapshot_arg.as_deref()).collect();
+        Ok(NbdDisk::open(&self.dir(), &file, base.as_ref(), &arguments).await?)
     }
 
     /// The snapshots in a volume's file, oldest first.
     pub(crate) async fn snapshots(&self, id: Uuid) -> Result<Vec<Uuid>, VolumeError> {
-        let table = files::snapshots(&files::open(self.path(id)).await?.0).await?;
+        let (file, _header) = files::open(self.path(id)).await?;
+        let table = files::snapshot_table(&file).await?;
         Ok(table.split_whitespace().filter_map(|word| word.parse().ok()).collect())
     }
 
-    /// Begins a volume of zeros.
+    /// Starts a new zero-filled volume.
     pub(crate) async fn stage(&self, id: Uuid, size_bytes: u64) -> Result<StagedVolume, VolumeError> {
-        let whole = files::create(&self.path(id), size_bytes, None).await?;
-        Ok(StagedVolume { id, whole, folder: self.folder(), disk: None })
+        let new_file = files::create(&self.path(id), size_bytes, None).await?;
+        Ok(StagedVolume { id, new_file, dir: self.dir(), disk: None })
     }
 
-    /// Gives it its name, unless there is such a volume.
+    /// Moves a staged volume to its final path, unless the volume already exists.
     pub(crate) async fn commit(&self, mut staged: StagedVolume) -> io::Result<()> {
         staged.file().await?;
         let volumes = self.clone();
-        apart(move || {
-            let _alone = volumes.naming.lock().unwrap_or_else(PoisonError::into_inner);
-            files::name(staged.whole, &volumes.path(staged.id), &volumes.link(staged.id), None)
+        run_blocking(move || {
+            let _guard = volumes.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
+            files::publish(staged.new_file, &volumes.path(staged.id), &volumes.link_path(staged.id), None)
         })
         .await
     }
 
-    /// The state of a TPM, which lies beside the volume of UEFI variables. Empty: there is none.
+    /// Reads the TPM state stored next to the UEFI variable volume `id`. Empty if no state exists.
     pub(crate) fn tpm_state(&self, id: Uuid) -> io::Result<Vec<u8>> {
         match fs::read(self.tpm_path(id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
@@ -110,15 +112,15 @@ impl Volumes {
     }
 
     pub(crate) fn put_tpm_state(&self, id: Uuid, state: &[u8]) -> io::Result<()> {
-        let whole = WholeFile::create(&self.tpm_path(id))?;
-        whole.file()?.write_all(state)?;
-        whole.finish()
+        let new_file = WholeFile::create(&self.tpm_path(id))?;
+        new_file.file()?.write_all(state)?;
+        new_file.finish()
     }
 
-    /// Deletes it once its volume is not even in the trash.
+    /// Deletes a volume's TPM state, unless the volume still exists or is in the trash.
     pub(super) fn remove_unused_tpm(&self, id: Uuid) -> io::Result<()> {
-        let is_used = self.has(id)? || self.trash()?.iter().any(|(file, _)| file.id == id);
-        if is_used { Ok(()) } else { files::remove(&self.tpm_path(id)) }
+        let is_used = self.exists(id)? || self.trash()?.iter().any(|(file, _)| file.id == id);
+        if is_used { Ok(()) } else { files::remove_if_exists(&self.tpm_path(id)) }
     }
 
     fn tpm_path(&self, id: Uuid) -> PathBuf {

@@ -1,65 +1,55 @@
 //! Markers that distinguish lost data from data that never existed.
 //!
-//! Everybody knows that the data of a volume is at a machine before its file is made there. Where there is none later, the file system that has it may not
-//! be mounted, and its guest would take a new one for a disk that somebody has erased. So a note lies beside the file's place while it is being made.
+//! The store assigns a volume to a node before its file is created there. If the file is missing later, its
+//! file system may just be unmounted, and recreating it would give the guest a seemingly erased disk. A
+//! marker file therefore exists for as long as the volume is being created.
 
 use std::{fs::File, io, path::PathBuf};
 
 use uuid::Uuid;
 
-use super::{Volumes, files::remove};
+use super::{Volumes, files::remove_if_exists};
 
 impl Volumes {
-    /// Notes that a volume is about to be made here for the first time.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) fn begin(&self, id: Uuid) -> io::Result<()> {
-        File::create(self.note(id)).map(drop)
+    /// Marks a volume as about to be created on this node for the first time.
+    pub(crate) fn mark_creating(&self, id: Uuid) -> io::Result<()> {
+        File::create(self.creation_marker(id)).map(drop)
     }
 
-    /// Takes away what a volume has, which nobody has had yet, so that it is made for the first time once more.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) fn begin_anew(&self, id: Uuid) -> io::Result<()> {
-        self.begin(id)?;
-        remove(&self.path(id))
+    /// Deletes the file of a volume that has never been used, and marks the volume to be created again.
+    pub(crate) fn restart_creation(&self, id: Uuid) -> io::Result<()> {
+        self.mark_creating(id)?;
+        remove_if_exists(&self.path(id))
     }
 
-    /// Whether the data of a volume that is at this machine is missing.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) fn has_lost(&self, id: Uuid) -> io::Result<bool> {
-        Ok(!self.has(id)? && !self.note(id).try_exists()?)
+    /// Returns whether a volume assigned to this node has neither a file nor a creation marker.
+    pub(crate) fn is_lost(&self, id: Uuid) -> io::Result<bool> {
+        Ok(!self.exists(id)? && !self.creation_marker(id).try_exists()?)
     }
 
-    /// Notes that a volume is there.
-    ///
-    /// # Errors
-    /// What the disk says.
-    pub(crate) fn end(&self, id: Uuid) -> io::Result<()> {
-        remove(&self.copy_note(id))?;
-        remove(&self.note(id))
+    /// Removes a volume's creation and replica markers.
+    pub(crate) fn clear_markers(&self, id: Uuid) -> io::Result<()> {
+        remove_if_exists(&self.replica_marker(id))?;
+        remove_if_exists(&self.creation_marker(id))
     }
 
-    /// Notes at which version of its record the copy of a volume is begun here.
-    pub(crate) fn begin_copy(&self, id: Uuid, version: u64) -> io::Result<()> {
-        std::fs::write(self.copy_note(id), version.to_string())
+    /// Records the version of the volume's record at which a replica is started on this node.
+    pub(crate) fn mark_replica(&self, id: Uuid, version: u64) -> io::Result<()> {
+        std::fs::write(self.replica_marker(id), version.to_string())
     }
 
-    /// Whether the file is a copy that was begun at this version or later, and that no guest has run on.
+    /// Returns whether the file is a replica that was started at `version` or later and that no guest has run
+    /// on.
     pub(crate) fn is_copied_since(&self, id: Uuid, version: u64) -> bool {
-        std::fs::read_to_string(self.copy_note(id))
-            .is_ok_and(|noted| noted.parse().is_ok_and(|noted: u64| noted >= version))
+        let marker = std::fs::read_to_string(self.replica_marker(id));
+        marker.is_ok_and(|text| text.parse().is_ok_and(|start_version: u64| start_version >= version))
     }
 
-    pub(super) fn copy_note(&self, id: Uuid) -> PathBuf {
-        self.folder().join(format!("{id}.copied"))
+    pub(super) fn replica_marker(&self, id: Uuid) -> PathBuf {
+        self.dir().join(format!("{id}.copied"))
     }
 
-    pub(super) fn note(&self, id: Uuid) -> PathBuf {
-        self.folder().join(format!("{id}.begun"))
+    pub(super) fn creation_marker(&self, id: Uuid) -> PathBuf {
+        self.dir().join(format!("{id}.begun"))
     }
 }

@@ -1,6 +1,8 @@
-//! Reads and writes the content of a qcow2 file through a private `qemu-nbd`, which runs without rights as all tools do.
+//! Reads and writes the content of a qcow2 file through a private `qemu-nbd`, which runs unprivileged like
+//! all other tools.
 //!
-//! The client has the little of the NBD protocol that this needs: one request at a time, and structured replies, which report holes.
+//! The client implements only the necessary subset of the NBD protocol: one request at a time, and structured
+//! replies, which report holes.
 
 use std::{
     fs::{File, Permissions},
@@ -19,7 +21,7 @@ use tokio::{
 };
 
 use super::CHUNK_BYTES;
-use crate::images::tools::{Tool, lend, told};
+use crate::images::tools::{Tool, first_error_line, grant_tool_access};
 
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -36,7 +38,7 @@ const REPLY_DATA: u16 = 1;
 const REPLY_HOLE: u16 = 2;
 const REPLY_IS_LAST: u16 = 1;
 
-/// An open disk. Its server ends with it.
+/// An open disk. Dropping it stops its `qemu-nbd` process.
 #[derive(Debug)]
 pub(crate) struct NbdDisk {
     server: Child,
@@ -45,16 +47,17 @@ pub(crate) struct NbdDisk {
 }
 
 impl NbdDisk {
-    /// Serves `file`, which the arguments know as stdin, and its base as stdout. The socket is in `folder` for a moment.
+    /// Starts `qemu-nbd` with `file` as its stdin and `base` as its stdout, which is how `arguments` must
+    /// refer to them. The socket is created in a temporary subdirectory of `dir`.
     pub(super) async fn open(
-        folder: &Path,
+        dir: &Path,
         file: &File,
         base: Option<&File>,
         arguments: &[&str],
     ) -> io::Result<Self> {
-        let folder = tempfile::tempdir_in(folder)?;
-        let handle = File::open(folder.path())?;
-        lend(&handle)?;
+        let dir = tempfile::tempdir_in(dir)?;
+        let handle = File::open(dir.path())?;
+        grant_tool_access(&handle)?;
         handle.set_permissions(Permissions::from_mode(0o770))?;
         let path = format!("/proc/self/fd/{}/nbd", handle.as_raw_fd());
         let tool = Tool {
@@ -63,28 +66,30 @@ impl NbdDisk {
             input: Some(file),
             output: base,
             output_bytes_max: u64::MAX,
-            patience: START_TIMEOUT,
+            time_limit: START_TIMEOUT,
         };
         let mut command = tool.command()?;
         // SAFETY: between fork and exec one system call is made, which neither allocates nor takes a lock.
         unsafe { command.pre_exec(move || Ok(fcntl_setfd(&handle, FdFlags::empty())?)) };
         let mut server = command.args(["--socket", &path]).spawn()?;
-        let connected = async {
+        let connect = async {
             loop {
                 match UnixStream::connect(&path).await {
-                    Err(_early) if server.try_wait()?.is_none() => sleep(POLL_INTERVAL).await,
+                    Err(_not_listening) if server.try_wait()?.is_none() => sleep(POLL_INTERVAL).await,
                     socket => return handshake(BufStream::new(socket?)).await,
                 }
             }
         };
-        if let Ok((socket, size_bytes)) = timeout(START_TIMEOUT, connected).await? {
+        if let Ok((socket, size_bytes)) = timeout(START_TIMEOUT, connect).await? {
             return Ok(Self { server, socket, size_bytes });
         }
-        let ended = timeout(START_TIMEOUT, server.wait_with_output()).await??;
-        Err(io::Error::other(told(&String::from_utf8_lossy(&ended.stderr)).unwrap_or("qemu-nbd has ended")))
+        let output = timeout(START_TIMEOUT, server.wait_with_output()).await??;
+        Err(io::Error::other(
+            first_error_line(&String::from_utf8_lossy(&output.stderr)).unwrap_or("qemu-nbd has ended"),
+        ))
     }
 
-    /// Where its chunks begin.
+    /// Returns the start offset of each chunk.
     pub(crate) fn offsets(&self) -> impl Iterator<Item = u64> + use<> {
         (0..self.size_bytes).step_by(CHUNK_BYTES)
     }
@@ -95,27 +100,26 @@ impl NbdDisk {
             .map_or(CHUNK_BYTES, |rest| rest.min(CHUNK_BYTES))
     }
 
-    /// The chunk at an offset; `None`: it has only zeros.
+    /// Reads the chunk at `offset`. Returns `None` if it is all zeros.
     pub(crate) async fn read(&mut self, offset: u64) -> io::Result<Option<Vec<u8>>> {
         let data = self.request(READ, offset, self.chunk_bytes(offset), &[]).await?;
-        Ok(data
-            .split_first()
-            .is_some_and(|(first, rest)| *first != 0 || !data.starts_with(rest))
-            .then_some(data))
+        // The data is all zeros if its first byte is zero and it equals itself shifted by one byte.
+        let has_data = data.split_first().is_some_and(|(first, rest)| *first != 0 || !data.starts_with(rest));
+        Ok(has_data.then_some(data))
     }
 
     pub(super) async fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.request(WRITE, offset, data.len(), data).await.map(drop)
     }
 
-    /// Flushes it, and waits until the file is closed.
+    /// Flushes the disk and waits until `qemu-nbd` has closed the file.
     pub(super) async fn close(mut self) -> io::Result<()> {
         self.request(FLUSH, 0, 0, &[]).await?;
         drop(self.socket);
         self.server.wait().await.map(drop)
     }
 
-    /// Returns the data of the reply, or nothing if that has none.
+    /// Sends one request. Returns the reply's data, which is empty if the reply carries none.
     async fn request(
         &mut self,
         command: u32,
@@ -134,28 +138,31 @@ impl NbdDisk {
         let mut data = Vec::new();
         loop {
             if socket.read_u32().await? == SIMPLE_REPLY_MAGIC {
-                let (error, _cookie) = (socket.read_i32().await?, socket.read_u64().await?);
+                let error = socket.read_i32().await?;
+                let _cookie = socket.read_u64().await?;
                 return if error == 0 && command != READ {
                     Ok(data)
                 } else {
                     Err(io::Error::from_raw_os_error(error))
                 };
             }
-            let (flags, kind) = (socket.read_u16().await?, socket.read_u16().await?);
-            let (_cookie, bytes) = (socket.read_u64().await?, socket.read_u32().await? as usize);
+            let flags = socket.read_u16().await?;
+            let kind = socket.read_u16().await?;
+            let _cookie = socket.read_u64().await?;
+            let bytes = socket.read_u32().await? as usize;
             match kind {
                 REPLY_NONE => {}
                 REPLY_HOLE => socket.read_exact(&mut [0; 12]).await.map(drop)?,
                 REPLY_DATA => {
-                    let at = usize::try_from(socket.read_u64().await?.wrapping_sub(offset))
+                    let start = usize::try_from(socket.read_u64().await?.wrapping_sub(offset))
                         .map_err(io::Error::other)?;
                     if data.is_empty() {
                         data = vec![0; length];
                     }
-                    let place = data
-                        .get_mut(at..)
+                    let buffer = data
+                        .get_mut(start..)
                         .and_then(|rest| rest.get_mut(..bytes.checked_sub(size_of::<u64>())?));
-                    socket.read_exact(place.ok_or(io::ErrorKind::InvalidData)?).await?;
+                    socket.read_exact(buffer.ok_or(io::ErrorKind::InvalidData)?).await?;
                 }
                 _error => return Err(io::Error::from_raw_os_error(socket.read_i32().await?)),
             }
@@ -168,7 +175,8 @@ impl NbdDisk {
 
 /// Opens the default export, and returns its size.
 async fn handshake(mut socket: BufStream<UnixStream>) -> io::Result<(BufStream<UnixStream>, u64)> {
-    let (mut greeting, mut acknowledgement) = ([0; 18], [0; 20]);
+    let mut greeting = [0; 18];
+    let mut acknowledgement = [0; 20];
     socket.read_exact(&mut greeting).await?;
     socket.write_u32(FIXED_NEWSTYLE_WITHOUT_PADDING).await?;
     for option in [OPTION_STRUCTURED_REPLY, OPTION_EXPORT_NAME] {
@@ -178,6 +186,7 @@ async fn handshake(mut socket: BufStream<UnixStream>) -> io::Result<(BufStream<U
     }
     socket.flush().await?;
     socket.read_exact(&mut acknowledgement).await?;
-    let (size_bytes, _flags) = (socket.read_u64().await?, socket.read_u16().await?);
+    let size_bytes = socket.read_u64().await?;
+    let _flags = socket.read_u16().await?;
     Ok((socket, size_bytes))
 }

@@ -1,4 +1,4 @@
-//! Volumes with the real tools of QEMU, on files of this test alone.
+//! Tests of volumes with the real QEMU tools, in temporary directories.
 
 use std::process::Command;
 
@@ -9,136 +9,139 @@ use crate::metadata::records;
 
 const MIB: u64 = 1 << 20;
 
-/// A machine's data folder, with a copy of an image that is full of ones.
-fn machine() -> (TempDir, Volumes, Cached) {
-    let folder = tempfile::tempdir().unwrap();
-    let disk = folder.path().join("images").join(Uuid::now_v7().to_string()).join("disk");
+/// Creates a data directory with a cached 1 MiB image in which every byte is 1.
+fn setup() -> (TempDir, Volumes, CachedImage) {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = dir.path().join("images").join(Uuid::now_v7().to_string()).join("disk");
     fs::create_dir_all(disk.parent().unwrap()).unwrap();
     fs::write(&disk, [1_u8].repeat(1 << 20)).unwrap();
-    let volumes = Volumes::new(folder.path()).unwrap();
-    let copy = Cached { format: records::Format::Raw, disk: Some(disk), kernel: None, initrd: None };
-    (folder, volumes, copy)
+    let volumes = Volumes::new(dir.path()).unwrap();
+    let cached = CachedImage { format: records::Format::Raw, disk: Some(disk), kernel: None, initrd: None };
+    (dir, volumes, cached)
 }
 
-/// Reads or writes as a guest would. It fails where something else is read than what was named.
-fn guest(disk: &Path, commands: &[&str]) {
+/// Runs `qemu-io` commands on a disk in place of a guest. Panics if a read does not match its pattern.
+fn guest_io(disk: &Path, commands: &[&str]) {
     let mut tool = Command::new("qemu-io");
     for command in commands {
         tool.args(["-c", command]);
     }
     let output = tool.args(["-f", "qcow2"]).arg(disk).output().unwrap();
-    let words = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && !words.contains("failed"), "{commands:?}: {output:?}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && !stdout.contains("failed"), "{commands:?}: {output:?}");
 }
 
 fn snapshot(disk: &Path, name: Uuid) {
-    let made =
+    let status =
         Command::new("qemu-img").args(["snapshot", "-c", &name.to_string()]).arg(disk).status().unwrap();
-    assert!(made.success());
+    assert!(status.success());
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn volume_goes_on_from_its_image_also_when_its_folder_was_moved() {
-    let (folder, volumes, copy) = machine();
+async fn backing_image_is_found_after_data_dir_moves() {
+    let (dir, volumes, cached) = setup();
     let id = Uuid::now_v7();
-    let disk = volumes.ready(id, 4 * MIB, Some(&copy)).await.unwrap();
+    let disk = volumes.ensure(id, 4 * MIB, Some(&cached)).await.unwrap();
     let base = disk.base.unwrap().0;
-    assert_eq!((disk.id, disk.is_read_only, Some(&base)), (id, false, copy.disk.as_ref()));
-    guest(&disk.path, &["read -P 1 0 1M", "read -P 0 1M 3M", "write -P 2 0 64k"]);
+    assert_eq!((disk.id, disk.is_read_only, Some(&base)), (id, false, cached.disk.as_ref()));
+    guest_io(&disk.path, &["read -P 1 0 1M", "read -P 0 1M 3M", "write -P 2 0 64k"]);
     assert_eq!(fs::read(&base).unwrap(), [1_u8].repeat(1 << 20));
-    assert_eq!(volumes.present().await.unwrap(), [id].into());
+    assert_eq!(volumes.list().await.unwrap(), [id].into());
     let image = base.parent().and_then(Path::file_name).unwrap().to_str().unwrap().parse::<Uuid>().unwrap();
-    assert_eq!(bases(folder.path()).unwrap(), [image].into());
+    assert_eq!(backing_image_ids(dir.path()).unwrap(), [image].into());
 
-    let elsewhere = tempfile::tempdir().unwrap();
-    let moved = elsewhere.path().join("moved");
-    fs::rename(folder.path(), &moved).unwrap();
-    // Its image may be deleted by now, and nobody knows what it was.
-    let disk = Volumes::new(&moved).unwrap().ready(id, 4 * MIB, None).await.unwrap();
-    assert!(disk.path.starts_with(&moved) && disk.base.unwrap().0.starts_with(&moved));
-    guest(&disk.path, &["read -P 2 0 64k", "read -P 1 64k 64k"]);
+    let other_dir = tempfile::tempdir().unwrap();
+    let new_path = other_dir.path().join("moved");
+    fs::rename(dir.path(), &new_path).unwrap();
+    // Pass no base, as when the image's record has been deleted.
+    let disk = Volumes::new(&new_path).unwrap().ensure(id, 4 * MIB, None).await.unwrap();
+    assert!(disk.path.starts_with(&new_path) && disk.base.unwrap().0.starts_with(&new_path));
+    guest_io(&disk.path, &["read -P 2 0 64k", "read -P 1 64k 64k"]);
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn volume_that_is_there_is_never_made_anew() {
-    let (_folder, volumes, copy) = machine();
+async fn existing_volume_is_never_recreated() {
+    let (_dir, volumes, cached) = setup();
     let id = Uuid::now_v7();
-    let both = tokio::join!(volumes.ready(id, MIB, Some(&copy)), volumes.ready(id, MIB, Some(&copy)));
-    let disk = both.0.unwrap();
-    both.1.unwrap();
-    guest(&disk.path, &["write -P 3 0 64k"]);
-    volumes.make(id, MIB, None).await.unwrap();
-    guest(&disk.path, &["read -P 3 0 64k"]);
-    assert!(volumes.base(id).unwrap().is_some());
+    let results =
+        tokio::join!(volumes.ensure(id, MIB, Some(&cached)), volumes.ensure(id, MIB, Some(&cached)));
+    let disk = results.0.unwrap();
+    results.1.unwrap();
+    guest_io(&disk.path, &["write -P 3 0 64k"]);
+    volumes.create_volume(id, MIB, None).await.unwrap();
+    guest_io(&disk.path, &["read -P 3 0 64k"]);
+    assert!(volumes.backing_image(id).unwrap().is_some());
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn volume_whose_data_is_missing_is_not_taken_for_a_new_one() {
-    let (_folder, volumes, copy) = machine();
+async fn missing_file_counts_as_lost_unless_being_created() {
+    let (_dir, volumes, cached) = setup();
     let id = Uuid::now_v7();
-    assert!(volumes.has_lost(id).unwrap());
-    volumes.begin(id).unwrap();
-    assert!(!volumes.has_lost(id).unwrap(), "its process may have ended before it was made");
-    let disk = volumes.ready(id, MIB, Some(&copy)).await.unwrap();
-    volumes.end(id).unwrap();
-    assert!(!volumes.has_lost(id).unwrap());
+    assert!(volumes.is_lost(id).unwrap());
+    volumes.mark_creating(id).unwrap();
+    assert!(!volumes.is_lost(id).unwrap(), "the process may have exited before creating the file");
+    let disk = volumes.ensure(id, MIB, Some(&cached)).await.unwrap();
+    volumes.clear_markers(id).unwrap();
+    assert!(!volumes.is_lost(id).unwrap());
     fs::remove_file(disk.path).unwrap();
-    assert!(volumes.has_lost(id).unwrap());
+    assert!(volumes.is_lost(id).unwrap());
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn disk_with_what_others_have_written_can_be_made_anew_before_it_is_used() {
-    let (_folder, volumes, copy) = machine();
-    let [other, id] = [(); 2].map(|()| Uuid::now_v7());
-    let template = volumes.ready(other, MIB, Some(&copy)).await.unwrap().path;
-    guest(&template, &["write -P 6 0 64k"]);
-    volumes.fill(id, File::open(template).unwrap(), &copy).await.unwrap();
-    let disk = volumes.ready(id, MIB, None).await.unwrap().path;
-    guest(&disk, &["read -P 6 0 64k"]);
-    volumes.begin_anew(id).unwrap();
-    assert!(!volumes.has_lost(id).unwrap());
-    volumes.ready(id, MIB, Some(&copy)).await.unwrap();
-    guest(&disk, &["read -P 1 0 64k"]);
+async fn unused_template_copy_can_be_recreated_from_image() {
+    let (_dir, volumes, cached) = setup();
+    let template_id = Uuid::now_v7();
+    let id = Uuid::now_v7();
+    let template = volumes.ensure(template_id, MIB, Some(&cached)).await.unwrap().path;
+    guest_io(&template, &["write -P 6 0 64k"]);
+    volumes.create_from_file(id, File::open(template).unwrap(), &cached).await.unwrap();
+    let disk = volumes.ensure(id, MIB, None).await.unwrap().path;
+    guest_io(&disk, &["read -P 6 0 64k"]);
+    volumes.restart_creation(id).unwrap();
+    assert!(!volumes.is_lost(id).unwrap());
+    volumes.ensure(id, MIB, Some(&cached)).await.unwrap();
+    guest_io(&disk, &["read -P 1 0 64k"]);
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn volume_grows_and_goes_back_to_a_snapshot() {
-    let (_folder, volumes, copy) = machine();
-    let (id, name) = (Uuid::now_v7(), Uuid::now_v7());
-    let disk = volumes.ready(id, MIB, Some(&copy)).await.unwrap().path;
-    guest(&disk, &["write -P 4 0 64k"]);
+async fn restore_reverts_content_and_keeps_grown_size() {
+    let (_dir, volumes, cached) = setup();
+    let id = Uuid::now_v7();
+    let name = Uuid::now_v7();
+    let disk = volumes.ensure(id, MIB, Some(&cached)).await.unwrap().path;
+    guest_io(&disk, &["write -P 4 0 64k"]);
     snapshot(&disk, name);
-    volumes.ready(id, 2 * MIB, Some(&copy)).await.unwrap();
-    guest(&disk, &["read -P 0 1M 1M", "write -P 5 0 64k", "write -P 5 1M 1M"]);
+    volumes.ensure(id, 2 * MIB, Some(&cached)).await.unwrap();
+    guest_io(&disk, &["read -P 0 1M 1M", "write -P 5 0 64k", "write -P 5 1M 1M"]);
     volumes.restore(id, name).await.unwrap();
-    guest(&disk, &["read -P 4 0 64k", "read -P 1 64k 64k", "read -P 0 1M 1M"]);
+    guest_io(&disk, &["read -P 4 0 64k", "read -P 1 64k 64k", "read -P 0 1M 1M"]);
     for _ in 0..2 {
         volumes.delete_snapshot(id, name).await.unwrap();
     }
-    let gone = volumes.restore(id, name).await.unwrap_err();
-    assert!(matches!(gone, VolumeError::NoSnapshot(_)) && gone.is_lasting(), "{gone:?}");
+    let error = volumes.restore(id, name).await.unwrap_err();
+    assert!(matches!(error, VolumeError::NoSnapshot(_)) && error.is_permanent(), "{error:?}");
 }
 
 #[tokio::test]
 #[ignore = "needs qemu-img, qemu-io"]
-async fn header_that_a_guest_has_changed_is_not_believed() {
-    let (folder, volumes, _) = machine();
+async fn tampered_header_is_rejected() {
+    let (dir, volumes, _) = setup();
     let id = Uuid::now_v7();
-    let disk = volumes.ready(id, MIB, None).await.unwrap().path;
+    let disk = volumes.ensure(id, MIB, None).await.unwrap().path;
     let mut data = fs::read(&disk).unwrap();
-    // Its data is said to be in another file.
+    // Set the "external data file" feature bit.
     data[79] |= 4;
     fs::write(&disk, data).unwrap();
-    let refused = volumes.grow(id, 2 * MIB).await.unwrap_err();
-    assert!(matches!(refused, VolumeError::Header(Refusal::Elsewhere)), "{refused:?}");
+    let error = volumes.grow(id, 2 * MIB).await.unwrap_err();
+    assert!(matches!(error, VolumeError::Header(InvalidImage::ExternalData)), "{error:?}");
     for _ in 0..2 {
         volumes.delete(id).await.unwrap();
         volumes.delete_snapshot(id, Uuid::now_v7()).await.unwrap();
     }
-    assert_eq!(fs::read_dir(folder.path().join("volumes")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path().join("volumes")).unwrap().count(), 0);
 }

@@ -1,4 +1,5 @@
-//! The trash: files of volumes that were deleted or replaced while a backup may refer to them, as `trash/<id>.<revision>.<why>`.
+//! The trash: files of deleted or replaced volumes that a backup may still refer to, stored as
+//! `trash/<id>.<revision>.<reason>`.
 
 use std::{
     fs::{self, File},
@@ -11,98 +12,106 @@ use std::{
 use metadata_store::Version;
 use uuid::Uuid;
 
-use super::{Volumes, files::remove, private_folder};
+use super::{Volumes, create_private_dir, files::remove_if_exists};
 
 /// A file in the trash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Trashed {
-    /// The volume itself was deleted. Otherwise it lives on elsewhere, and this file is outdated.
+pub(crate) struct TrashEntry {
+    /// True if the volume was deleted. False if it still exists elsewhere and this file is outdated.
     pub(crate) is_deleted: bool,
-    /// The revision of the records when it was put there.
+    /// The store revision at which the file was moved to the trash.
     pub(crate) revision: Version,
     pub(crate) id: Uuid,
 }
 
-impl Trashed {
+impl TrashEntry {
     fn parse(name: &str) -> Option<Self> {
-        let [id, revision, why @ ("deleted" | "replaced")] = name.split('.').collect::<Vec<_>>()[..] else {
+        let [id, revision, reason @ ("deleted" | "replaced")] = name.split('.').collect::<Vec<_>>()[..]
+        else {
             return None;
         };
         Some(Self {
             id: id.parse().ok()?,
             revision: Version(revision.parse().ok()?),
-            is_deleted: why == "deleted",
+            is_deleted: reason == "deleted",
         })
     }
 }
 
 impl Volumes {
     /// Moves a volume's file into the trash.
-    pub(crate) fn put_in_trash(&self, file: Trashed) -> io::Result<()> {
-        private_folder(&self.trash_folder())?;
-        let to = self.in_trash(file);
-        self.relink((&self.path(file.id), &self.link(file.id)), (&to, &to.with_extension("base")))
+    pub(crate) fn put_in_trash(&self, file: TrashEntry) -> io::Result<()> {
+        create_private_dir(&self.trash_dir())?;
+        let to = self.trash_path(file);
+        self.move_with_link(
+            (&self.path(file.id), &self.link_path(file.id)),
+            (&to, &to.with_extension("base")),
+        )
     }
 
-    /// Brings a deleted volume back, if it is in the trash and has no file.
+    /// Restores a deleted volume from the trash, unless it already has a file.
     pub(crate) fn undelete(&self, id: Uuid) -> io::Result<()> {
         let newest = self.trash()?.into_iter().rev().find(|(file, _)| file.id == id && file.is_deleted);
-        let Some(from) = newest.map(|(file, _)| self.in_trash(file)) else { return Ok(()) };
-        self.relink((&from, &from.with_extension("base")), (&self.path(id), &self.link(id)))
+        let Some(from) = newest.map(|(file, _)| self.trash_path(file)) else { return Ok(()) };
+        self.move_with_link((&from, &from.with_extension("base")), (&self.path(id), &self.link_path(id)))
     }
 
-    /// Deletes a file of the trash for good.
-    pub(crate) fn purge(&self, file: Trashed) -> io::Result<()> {
-        remove(&self.in_trash(file))?;
-        remove(&self.in_trash(file).with_extension("base"))?;
+    /// Permanently deletes a file from the trash.
+    pub(crate) fn purge(&self, file: TrashEntry) -> io::Result<()> {
+        remove_if_exists(&self.trash_path(file))?;
+        remove_if_exists(&self.trash_path(file).with_extension("base"))?;
         self.remove_unused_tpm(file.id)
     }
 
-    /// The files with the space that they take: first the outdated ones, then by age.
-    pub(crate) fn trash(&self) -> io::Result<Vec<(Trashed, u64)>> {
-        let entries = match fs::read_dir(self.trash_folder()) {
+    /// Lists the trash with each file's allocated bytes: outdated files first, then oldest first.
+    pub(crate) fn trash(&self) -> io::Result<Vec<(TrashEntry, u64)>> {
+        let entries = match fs::read_dir(self.trash_dir()) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries?,
         };
         let read = |entry: fs::DirEntry| {
-            Some((Trashed::parse(entry.file_name().to_str()?)?, entry.metadata().ok()?.blocks() * 512))
+            let file = TrashEntry::parse(entry.file_name().to_str()?)?;
+            let allocated_bytes = entry.metadata().ok()?.blocks() * 512;
+            Some((file, allocated_bytes))
         };
         let mut files: Vec<_> = entries.flatten().filter_map(read).collect();
         files.sort_unstable();
         Ok(files)
     }
 
-    /// Free bytes of the file system, and its size.
+    /// Returns the free and total bytes of the volumes' file system.
     pub(crate) fn space(&self) -> io::Result<(u64, u64)> {
-        let found = rustix::fs::statvfs(self.folder())?;
-        Ok((found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize))
+        let stats = rustix::fs::statvfs(self.dir())?;
+        Ok((stats.f_bavail * stats.f_frsize, stats.f_blocks * stats.f_frsize))
     }
 
-    /// Renames a file, unless that would replace one. After a crash, the link to its image is wherever the file is.
-    fn relink(&self, (from, from_link): (&Path, &Path), (to, to_link): (&Path, &Path)) -> io::Result<()> {
-        let _alone = self.naming.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Renames a file and its backing link, unless the destination exists. After a crash at any point, the
+    /// file still has a link next to it.
+    fn move_with_link(
+        &self,
+        (from, from_link): (&Path, &Path),
+        (to, to_link): (&Path, &Path),
+    ) -> io::Result<()> {
+        let _guard = self.rename_lock.lock().unwrap_or_else(PoisonError::into_inner);
         if !from.try_exists()? || to.try_exists()? {
             return Ok(());
         }
-        remove(to_link)?;
+        remove_if_exists(to_link)?;
         if from_link.is_symlink() {
             fs::hard_link(from_link, to_link)?;
         }
         fs::rename(from, to)?;
-        [self.trash_folder(), self.folder()].iter().try_for_each(|folder| File::open(folder)?.sync_all())?;
-        remove(from_link)
+        [self.trash_dir(), self.dir()].iter().try_for_each(|dir| File::open(dir)?.sync_all())?;
+        remove_if_exists(from_link)
     }
 
-    fn in_trash(&self, Trashed { id, revision, is_deleted }: Trashed) -> PathBuf {
-        self.trash_folder().join(format!(
-            "{id}.{}.{}",
-            revision.0,
-            if is_deleted { "deleted" } else { "replaced" }
-        ))
+    fn trash_path(&self, TrashEntry { id, revision, is_deleted }: TrashEntry) -> PathBuf {
+        let reason = if is_deleted { "deleted" } else { "replaced" };
+        self.trash_dir().join(format!("{id}.{}.{reason}", revision.0))
     }
 
-    /// Inside the volumes' folder, which may be a file system of its own.
-    fn trash_folder(&self) -> PathBuf {
-        self.folder().join("trash")
+    /// The trash is inside the volume directory, because that may be a separate file system.
+    fn trash_dir(&self) -> PathBuf {
+        self.dir().join("trash")
     }
 }

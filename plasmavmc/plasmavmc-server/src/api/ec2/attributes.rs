@@ -1,4 +1,4 @@
-//! Single attributes of instances.
+//! EC2 actions that describe and modify instance attributes.
 
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{UpdateInstanceRequest, instances_server::Instances as _};
@@ -18,8 +18,8 @@ use crate::{
     metadata::{keys::Kind, records::InstanceRecord},
 };
 
-/// Those that are the same for all instances.
-const FIXED: [(&str, &str, &str); 5] = [
+/// Attributes that are the same for all instances: name, request parameter and value.
+const FIXED_ATTRIBUTES: [(&str, &str, &str); 5] = [
     ("disableApiStop", "DisableApiStop.Value", "false"),
     ("disableApiTermination", "DisableApiTermination.Value", "false"),
     ("ebsOptimized", "EbsOptimized.Value", "false"),
@@ -27,18 +27,23 @@ const FIXED: [(&str, &str, &str); 5] = [
     ("sourceDestCheck", "SourceDestCheck.Value", "true"),
 ];
 
-async fn find(call: &Call, named: &str, action: Action) -> Result<Stored<InstanceRecord>, Fault> {
+async fn find_instance(
+    call: &Call,
+    id_or_name: &str,
+    action: Action,
+) -> Result<Stored<InstanceRecord>, Fault> {
     let caller = Caller::admit(&call.request(()), action)?;
-    Ok(call.api().get(&caller, "", (Kind::Instance, &ids::named(ids::INSTANCE, named))).await?)
+    Ok(call.api().get(&caller, "", (Kind::Instance, &ids::from_ec2(ids::INSTANCE, id_or_name))).await?)
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let (named, attribute) = (call.form.needed("InstanceId")?, call.form.needed("Attribute")?);
+    let id_or_name = call.form.required("InstanceId")?;
+    let attribute = call.form.required("Attribute")?;
     // User data may hold secrets.
     let action = if attribute == "userData" { Action::Write } else { Action::Read };
-    call.begin(action)?;
-    let Stored { id, record, .. } = find(&call, &named, action).await?;
-    let value = match (attribute.as_str(), FIXED.iter().find(|(name, ..)| *name == attribute)) {
+    call.validate_and_authorize(action)?;
+    let Stored { id, record, .. } = find_instance(&call, &id_or_name, action).await?;
+    let value = match (attribute.as_str(), FIXED_ATTRIBUTES.iter().find(|(name, ..)| *name == attribute)) {
         (_, Some((.., value))) => (*value).to_owned(),
         ("userData", _) => record.first_boot.user_data,
         ("instanceType", _) => types::name(record.cpus, record.memory_mib),
@@ -46,25 +51,32 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
         _ => {
             let accepted = format!(
                 "userData, instanceType, rootDeviceName, {}",
-                FIXED.map(|(name, ..)| name).join(", ")
+                FIXED_ATTRIBUTES.map(|(name, ..)| name).join(", ")
             );
-            return Err(call.form.refused("Attribute", &attribute, &accepted));
+            return Err(call.form.invalid_value("Attribute", &attribute, &accepted));
         }
     };
     Ok(Xml::default()
-        .text("instanceId", ids::shown(ids::INSTANCE, &id.to_string()))
-        .part(&attribute, Xml::default().said("value", &value)))
+        .text("instanceId", ids::to_ec2(ids::INSTANCE, &id.to_string()))
+        .element(&attribute, Xml::default().optional_text("value", &value)))
 }
 
 pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
-    let named = call.form.needed("InstanceId")?;
-    FIXED.iter().try_for_each(|(_, parameter, value)| call.form.only(parameter, &[value]))?;
-    let (cpus, memory_mib) =
-        call.form.take("InstanceType.Value").map(|name| types::size(&name)).transpose()?.unzip();
-    let groups: Vec<_> =
-        call.form.texts("GroupId")?.iter().map(|group| ids::named(ids::SECURITY_GROUP, group)).collect();
-    call.begin(Action::Write)?;
-    let Stored { id, record, .. } = find(&call, &named, Action::Write).await?;
+    let id_or_name = call.form.required("InstanceId")?;
+    FIXED_ATTRIBUTES
+        .iter()
+        .try_for_each(|(_, parameter, value)| call.form.allow_only(parameter, &[value]))?;
+    let instance_type = call.form.take("InstanceType.Value");
+    let size = instance_type.map(|name| types::size(&name)).transpose()?;
+    let (cpus, memory_mib) = size.unzip();
+    let groups: Vec<_> = call
+        .form
+        .string_list("GroupId")?
+        .iter()
+        .map(|group| ids::from_ec2(ids::SECURITY_GROUP, group))
+        .collect();
+    call.validate_and_authorize(Action::Write)?;
+    let Stored { id, record, .. } = find_instance(&call, &id_or_name, Action::Write).await?;
     if cpus.is_some() {
         let request =
             UpdateInstanceRequest { instance: id.to_string(), cpus, memory_mib, ..Default::default() };
@@ -76,28 +88,28 @@ pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
     Ok(Xml::default().text("return", true))
 }
 
-/// The security groups of an instance's interface.
+/// Replaces the security groups of an instance's network interface.
 pub(super) async fn modify_interface(mut call: Call) -> Result<Xml, Fault> {
-    let port = ids::named(ids::PORT, &call.form.needed("NetworkInterfaceId")?);
+    let port = ids::from_ec2(ids::PORT, &call.form.required("NetworkInterfaceId")?);
     let groups: Vec<_> = call
         .form
-        .texts("SecurityGroupId")?
+        .string_list("SecurityGroupId")?
         .iter()
-        .map(|group| ids::named(ids::SECURITY_GROUP, group))
+        .map(|group| ids::from_ec2(ids::SECURITY_GROUP, group))
         .collect();
     if groups.is_empty() {
         return Err(call.form.missing("SecurityGroupId"));
     }
-    call.begin(Action::Write)?;
-    let is_own = InstanceView::all(&call)
+    call.validate_and_authorize(Action::Write)?;
+    let is_in_project = InstanceView::list_all(&call)
         .await?
         .iter()
-        .flat_map(|known| &known.instance.interfaces)
+        .flat_map(|view| &view.instance.interfaces)
         .any(|nic| nic.port_id == port);
     let port = port
         .parse()
         .ok()
-        .filter(|_| is_own)
+        .filter(|_| is_in_project)
         .ok_or_else(|| Fault::new(Code::NoPort, "No instance of the project has this interface"))?;
     call.api().networks.set_groups(call.project(), port, groups).await?;
     Ok(Xml::default().text("return", true))

@@ -8,27 +8,27 @@ use plasmavmc_proto::v1::{ReadConsoleRequest, ReadConsoleResponse, consoles_serv
 
 use super::{Call, fault::Fault, ids, xml::Xml};
 
-/// As much as EC2 keeps.
-const LAST_BYTES: u64 = 64 << 10;
+/// The amount of console output that EC2 retains.
+const OUTPUT_BYTES_MAX: u64 = 64 << 10;
 
 pub(super) async fn output(mut call: Call) -> Result<Xml, Fault> {
-    let named = call.form.needed("InstanceId")?;
-    // It is always the latest.
+    let id_or_name = call.form.required("InstanceId")?;
+    // Ignored: the output is always the latest.
     call.form.flag("Latest")?;
-    call.begin(Action::Read)?;
+    call.validate_and_authorize(Action::Read)?;
     let request = ReadConsoleRequest {
-        instance: ids::named(ids::INSTANCE, &named),
-        last_bytes: LAST_BYTES,
+        instance: ids::from_ec2(ids::INSTANCE, &id_or_name),
+        last_bytes: OUTPUT_BYTES_MAX,
         ..ReadConsoleRequest::default()
     };
-    let written = call.api().read_console(call.request(request)).await?.into_inner();
-    let join = |mut all: Vec<u8>, ReadConsoleResponse { data }| async move {
-        all.extend(data);
-        Ok(all)
+    let chunks = call.api().read_console(call.request(request)).await?.into_inner();
+    let append = |mut buffer: Vec<u8>, ReadConsoleResponse { data }| async move {
+        buffer.extend(data);
+        Ok(buffer)
     };
-    let written = written.try_fold(Vec::new(), join).await?;
+    let output = chunks.try_fold(Vec::new(), append).await?;
     Ok(Xml::default()
-        .text("instanceId", named)
-        .text("timestamp", ids::time(i64::try_from(unix_ms()).unwrap_or_default()))
-        .text("output", STANDARD.encode(written)))
+        .text("instanceId", id_or_name)
+        .text("timestamp", ids::timestamp(i64::try_from(unix_ms()).unwrap_or_default()))
+        .text("output", STANDARD.encode(output)))
 }

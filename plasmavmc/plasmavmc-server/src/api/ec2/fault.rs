@@ -1,4 +1,4 @@
-//! Errors as EC2 tells them: by codes that its clients look for.
+//! EC2 error responses, with the codes that clients match on.
 
 use std::{error::Error as _, fmt};
 
@@ -13,17 +13,17 @@ use crate::{
     quota::{Quota, QuotaError},
 };
 
-/// Why a request is not carried out, and words about it.
+/// An EC2 error code and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) code: Code,
-    pub(super) words: String,
+    pub(super) message: String,
 }
 
-/// Declares EC2's codes, each by its name in the program, with HTTP's status, and as clients know it.
+/// Declares EC2 error codes: the variant, its HTTP status and its wire name.
 macro_rules! codes {
     ($($code:ident = $status:ident $text:literal,)+) => {
-        /// What EC2 calls an error.
+        /// An EC2 error code.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(super) enum Code {
             $($code,)+
@@ -91,58 +91,60 @@ codes! {
 }
 
 impl Fault {
-    pub(super) fn new(code: Code, words: impl Into<String>) -> Self {
-        Self { code, words: words.into() }
+    pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
+        Self { code, message: message.into() }
     }
 
-    /// What is answered: HTTP's status, and a document.
-    pub(super) fn answer(self, request: &str) -> (StatusCode, String) {
-        let Self { code, words } = self;
-        let error = Xml::default().text("Code", code.text()).text("Message", words);
-        let errors = Xml::default().part("Errors", Xml::default().part("Error", error));
-        (code.status(), errors.text("RequestID", request).document("Response"))
+    /// Returns the HTTP status and XML body of the error response.
+    pub(super) fn render(self, request_id: &str) -> (StatusCode, String) {
+        let Self { code, message } = self;
+        let error = Xml::default().text("Code", code.text()).text("Message", message);
+        let errors = Xml::default().element("Errors", Xml::default().element("Error", error));
+        (code.status(), errors.text("RequestID", request_id).document("Response"))
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.code.text(), self.words)
+        write!(f, "{}: {}", self.code.text(), self.message)
     }
 }
 
-/// What our own refusals are called. `None`: that depends on what the store has said.
-fn known(error: &EditError) -> Option<Code> {
+/// Maps an editor error to an EC2 code. Returns `None` for store errors that are mapped by their gRPC status.
+fn edit_error_code(error: &EditError) -> Option<Code> {
     Some(match error {
         EditError::Invalid(_)
         | EditError::Ambiguous { .. }
-        | EditError::TooMuch
-        | EditError::NoMachine { .. }
-        | EditError::NoOrphan { .. } => Code::InvalidParameterValue,
-        EditError::Missing { kind, .. } => missing(*kind),
+        | EditError::TooLarge
+        | EditError::NodeNotFound { .. }
+        | EditError::NotAnOrphan { .. } => Code::InvalidParameterValue,
+        EditError::Missing { kind, .. } => not_found_code(*kind),
         EditError::Exists { kind: Kind::KeyPair, .. } => Code::KeyPairExists,
         EditError::Exists { .. } => Code::InvalidParameterValue,
-        EditError::OtherRequest { .. } => Code::IdempotentParameterMismatch,
+        EditError::ClientTokenReused { .. } => Code::IdempotentParameterMismatch,
         EditError::InUse { kind: Kind::Volume, .. } => Code::VolumeInUse,
-        EditError::InUse { .. } | EditError::MachineInUse { .. } => Code::DependencyViolation,
-        EditError::Going(_) | EditError::Wanted | EditError::Off | EditError::Runs | EditError::Moving => {
-            Code::IncorrectInstanceState
-        }
-        EditError::BootsFrom { .. } | EditError::NotInSnapshot { .. } => Code::NotPermitted,
+        EditError::InUse { .. } | EditError::NodeInUse { .. } => Code::DependencyViolation,
+        EditError::Deleting(_)
+        | EditError::NotDeleted
+        | EditError::InstanceOff
+        | EditError::ShrinkWhileRunning
+        | EditError::Moving => Code::IncorrectInstanceState,
+        EditError::BootVolume { .. } | EditError::NotInSnapshot { .. } => Code::NotPermitted,
         EditError::Unsupported { .. }
         | EditError::Precondition(_)
         | EditError::NotAttached { .. }
         | EditError::NotReady { .. } => Code::IncorrectState,
-        EditError::Apart { .. } => Code::VolumeApart,
-        EditError::Withheld(QuotaError::TooMany { kind, .. }) => exceeded(*kind),
-        EditError::Withheld(_) => Code::NotPermitted,
-        EditError::NoRoom(_) | EditError::Alone => Code::InsufficientCapacity,
-        EditError::Changed { .. } | EditError::Contended | EditError::Busy => Code::Unavailable,
+        EditError::VolumeOnOtherNode { .. } => Code::VolumeApart,
+        EditError::Quota(QuotaError::TooMany { kind, .. }) => quota_code(*kind),
+        EditError::Quota(_) => Code::NotPermitted,
+        EditError::Unschedulable(_) | EditError::NoOtherNode => Code::InsufficientCapacity,
+        EditError::VersionMismatch { .. } | EditError::Contended | EditError::Busy => Code::Unavailable,
         EditError::Store(StoreError::NoSpace { .. }) => Code::ResourceLimitExceeded,
         EditError::Store(_) => return None,
     })
 }
 
-fn missing(kind: Kind) -> Code {
+fn not_found_code(kind: Kind) -> Code {
     match kind {
         Kind::Instance => Code::NoInstance,
         Kind::Volume => Code::NoVolume,
@@ -150,12 +152,12 @@ fn missing(kind: Kind) -> Code {
         Kind::Image => Code::NoImage,
         Kind::KeyPair => Code::NoKeyPair,
         Kind::Group => Code::NoPlacementGroup,
-        // Clients never name one.
+        // EC2 requests never refer to templates.
         Kind::Template => Code::InvalidParameterValue,
     }
 }
 
-fn exceeded(kind: Quota) -> Code {
+fn quota_code(kind: Quota) -> Code {
     match kind {
         Quota::Instances => Code::InstanceLimitExceeded,
         Quota::Cpus => Code::VcpuLimitExceeded,
@@ -164,11 +166,11 @@ fn exceeded(kind: Quota) -> Code {
     }
 }
 
-/// What PrismNET does not find.
-fn missing_there(words: &str) -> Code {
-    match words {
-        _ if words.contains("security group") => Code::NoGroup,
-        _ if words.contains("port") => Code::NoPort,
+/// Infers the code for a PrismNET `NotFound` error from its message.
+fn network_not_found_code(message: &str) -> Code {
+    match message {
+        _ if message.contains("security group") => Code::NoGroup,
+        _ if message.contains("port") => Code::NoPort,
         _ => Code::NoSubnet,
     }
 }
@@ -176,10 +178,10 @@ fn missing_there(words: &str) -> Code {
 impl From<Status> for Fault {
     fn from(status: Status) -> Self {
         let source = status.source().and_then(|source| source.downcast_ref::<EditError>());
-        let code = source.and_then(known).unwrap_or_else(|| match status.code() {
+        let code = source.and_then(edit_error_code).unwrap_or_else(|| match status.code() {
             tonic::Code::InvalidArgument | tonic::Code::OutOfRange => Code::InvalidParameterValue,
             tonic::Code::PermissionDenied => Code::UnauthorizedOperation,
-            tonic::Code::NotFound => missing_there(status.message()),
+            tonic::Code::NotFound => network_not_found_code(status.message()),
             tonic::Code::AlreadyExists => Code::TakenAddress,
             tonic::Code::FailedPrecondition => Code::IncorrectState,
             tonic::Code::ResourceExhausted => Code::InsufficientAddresses,
@@ -203,9 +205,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_have_the_codes_that_clients_wait_for() {
+    fn errors_map_to_ec2_codes() {
         let missing = EditError::Missing { kind: Kind::Instance, named: "web".to_owned() };
-        let (status, document) = Fault::from(missing).answer("7");
+        let (status, document) = Fault::from(missing).render("7");
         assert_eq!(status, StatusCode::BAD_REQUEST);
         let expected = "<Response><Errors><Error><Code>InvalidInstanceID.NotFound</Code><Message>there is no instance \
                         \"web\" in the project</Message></Error></Errors><RequestID>7</RequestID></Response>";

@@ -6,24 +6,25 @@ use photon_projects::openstack::Query;
 
 use super::fault::{Code, Fault};
 
-/// What signs a link, which is no parameter of its action.
-const OF_SIGNATURES: &str = "X-Amz-";
+/// The prefix of presigned-URL parameters, which are not part of the action.
+const SIGNATURE_PARAMETER_PREFIX: &str = "X-Amz-";
 
-/// Parameters by their names. Each is taken once, and [`Form::end`] looks at what nobody has taken.
+/// Request parameters by name. Reading a parameter consumes it, and [`Form::finish`] rejects any left over.
 #[derive(Default)]
 pub(super) struct Form {
-    /// What their names begin with, for errors.
-    at: String,
+    /// The stripped prefix of the names, for error messages.
+    path: String,
     values: BTreeMap<String, String>,
 }
 
 impl Form {
-    /// Reads those of a URL and of a body.
-    pub(super) fn read(query: &str, body: &str) -> Result<Self, Fault> {
-        let (query, body) = (Query::new(query), Query::new(body));
+    /// Parses the parameters of a query string and a form body.
+    pub(super) fn parse(query: &str, body: &str) -> Result<Self, Fault> {
+        let query = Query::new(query);
+        let body = Query::new(body);
         let mut form = Self::default();
         for (name, value) in query.pairs().chain(body.pairs()) {
-            if name.starts_with(OF_SIGNATURES) {
+            if name.starts_with(SIGNATURE_PARAMETER_PREFIX) {
                 continue;
             }
             if form.values.insert(name.to_owned(), value.to_owned()).is_some() {
@@ -37,90 +38,94 @@ impl Form {
         self.values.remove(name)
     }
 
-    /// A text; empty if it is not there.
+    /// Takes a string parameter, which defaults to empty.
     pub(super) fn text(&mut self, name: &str) -> String {
         self.take(name).unwrap_or_default()
     }
 
-    pub(super) fn needed(&mut self, name: &str) -> Result<String, Fault> {
+    pub(super) fn required(&mut self, name: &str) -> Result<String, Fault> {
         let text = self.take(name).filter(|text| !text.is_empty());
         text.ok_or_else(|| self.missing(name))
     }
 
-    /// The refusal of a request without a parameter.
+    /// Returns the error for a missing parameter.
     pub(super) fn missing(&self, name: &str) -> Fault {
         Fault::new(
             Code::MissingParameter,
-            format!("The request must contain the parameter {}{name}", self.at),
+            format!("The request must contain the parameter {}{name}", self.path),
         )
     }
 
     pub(super) fn number<T: FromStr>(&mut self, name: &str) -> Result<Option<T>, Fault> {
         let Some(text) = self.take(name) else { return Ok(None) };
         let number = text.parse::<T>();
-        number.map(Some).map_err(|_none| self.refused(name, &text, "a number that is not too large"))
+        number.map(Some).map_err(|_error| self.invalid_value(name, &text, "a number that is not too large"))
     }
 
     pub(super) fn flag(&mut self, name: &str) -> Result<bool, Fault> {
         match self.text(name).as_str() {
             "" | "false" => Ok(false),
             "true" => Ok(true),
-            other => Err(self.refused(name, other, "true or false")),
+            other => Err(self.invalid_value(name, other, "true or false")),
         }
     }
 
-    /// Refuses a value.
-    pub(super) fn refused(&self, name: &str, found: &str, accepted: &str) -> Fault {
-        let words = format!("{}{name}: {found:?} is not accepted; accepted: {accepted}", self.at);
-        Fault::new(Code::InvalidParameterValue, words)
+    /// Returns the error for an invalid value.
+    pub(super) fn invalid_value(&self, name: &str, value: &str, accepted: &str) -> Fault {
+        let message = format!("{}{name}: {value:?} is not accepted; accepted: {accepted}", self.path);
+        Fault::new(Code::InvalidParameterValue, message)
     }
 
-    /// Takes a parameter that can only say what is so anyway.
-    pub(super) fn only(&mut self, name: &str, accepted: &[&str]) -> Result<(), Fault> {
+    /// Discards an optional parameter after checking that its value is in `accepted`.
+    pub(super) fn allow_only(&mut self, name: &str, accepted: &[&str]) -> Result<(), Fault> {
         match self.text(name).as_str() {
             "" => Ok(()),
-            found if accepted.contains(&found) => Ok(()),
-            found => Err(self.refused(name, found, &accepted.join(", "))),
+            value if accepted.contains(&value) => Ok(()),
+            value => Err(self.invalid_value(name, value, &accepted.join(", "))),
         }
     }
 
-    /// Those whose names begin so, without that.
-    pub(super) fn part(&mut self, name: &str) -> Self {
+    /// Takes the parameters under `name.`, with that prefix stripped.
+    pub(super) fn nested(&mut self, name: &str) -> Self {
         let prefix = format!("{name}.");
-        let is_inside = |(other, _): &(String, String)| other.starts_with(&prefix);
-        let (inside, others): (Vec<_>, Vec<_>) = mem::take(&mut self.values).into_iter().partition(is_inside);
+        let is_nested = |(other, _): &(String, String)| other.starts_with(&prefix);
+        let (nested, others): (Vec<_>, Vec<_>) = mem::take(&mut self.values).into_iter().partition(is_nested);
         self.values = others.into_iter().collect();
-        let short = |(name, value): (String, String)| Some((name.strip_prefix(&prefix)?.to_owned(), value));
-        Self { at: format!("{}{prefix}", self.at), values: inside.into_iter().filter_map(short).collect() }
+        let strip_prefix =
+            |(name, value): (String, String)| Some((name.strip_prefix(&prefix)?.to_owned(), value));
+        Self {
+            path: format!("{}{prefix}", self.path),
+            values: nested.into_iter().filter_map(strip_prefix).collect(),
+        }
     }
 
-    /// The parts of a list, in their order.
+    /// Takes the elements of a list (`name.1`, `name.2`, …) in index order.
     pub(super) fn list(&mut self, name: &str) -> Result<Vec<Self>, Fault> {
-        let Self { at, values } = self.part(name);
+        let Self { path, values } = self.nested(name);
         let mut list: BTreeMap<u32, Self> = BTreeMap::new();
         for (name, value) in values {
             let (number, rest) = name.split_once('.').unwrap_or((name.as_str(), ""));
-            let number: u32 = number.parse().map_err(|_none| unsupported(&format!("{at}{name}")))?;
+            let number: u32 = number.parse().map_err(|_error| unsupported(&format!("{path}{name}")))?;
             let item = list.entry(number).or_default();
-            item.at = format!("{at}{number}.");
+            item.path = format!("{path}{number}.");
             item.values.insert(rest.to_owned(), value);
         }
         Ok(list.into_values().collect())
     }
 
-    /// The texts of a list.
-    pub(super) fn texts(&mut self, name: &str) -> Result<Vec<String>, Fault> {
+    /// Takes a list of strings.
+    pub(super) fn string_list(&mut self, name: &str) -> Result<Vec<String>, Fault> {
         let text = |mut item: Self| {
             let text = item.text("");
-            item.end().map(|()| text)
+            item.finish().map(|()| text)
         };
         self.list(name)?.into_iter().map(text).collect()
     }
 
-    /// Refuses what nobody has taken, unless it asks for nothing.
-    pub(super) fn end(self) -> Result<(), Fault> {
+    /// Rejects unconsumed parameters, unless they are empty or `false`.
+    pub(super) fn finish(self) -> Result<(), Fault> {
         let unread = self.values.iter().find(|(_, value)| !matches!(value.as_str(), "" | "false"));
-        unread.map_or(Ok(()), |(name, _)| Err(unsupported(&format!("{}{name}", self.at))))
+        unread.map_or(Ok(()), |(name, _)| Err(unsupported(&format!("{}{name}", self.path))))
     }
 }
 
@@ -133,54 +138,54 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_say_where_values_belong() {
+    fn parses_structured_names() {
         let body = "Action=DescribeInstances&Filter.2.Name=b&Filter.10.Name=c&Filter.1.Name=tag%3AName&Filter.1.Value.1=a+b\
                     &Filter.1.Value.2=%C3%BC&FilterMode=x&InstanceId.1=i-1";
-        let mut form = Form::read("X-Amz-Date=1&MaxResults=5", body).unwrap();
+        let mut form = Form::parse("X-Amz-Date=1&MaxResults=5", body).unwrap();
         let mut filters = form.list("Filter").unwrap();
-        assert_eq!(filters[0].texts("Value").unwrap(), ["a b", "\u{fc}"]);
+        assert_eq!(filters[0].string_list("Value").unwrap(), ["a b", "\u{fc}"]);
         let names: Vec<_> = filters.iter_mut().map(|filter| filter.text("Name")).collect();
         assert_eq!(names, ["tag:Name", "b", "c"]);
-        assert_eq!(form.texts("InstanceId").unwrap(), ["i-1"]);
+        assert_eq!(form.string_list("InstanceId").unwrap(), ["i-1"]);
         assert_eq!(
             (form.number("MaxResults").unwrap(), form.text("Action").as_str()),
             (Some(5), "DescribeInstances")
         );
         assert_eq!(
-            form.end().unwrap_err().to_string(),
+            form.finish().unwrap_err().to_string(),
             "UnsupportedOperation: The parameter FilterMode is not supported here"
         );
     }
 
-    type Read = fn(&mut Form) -> Result<(), Fault>;
+    type Accessor = fn(&mut Form) -> Result<(), Fault>;
 
     #[test]
-    fn what_makes_no_sense_is_refused_by_its_name() {
-        let refusal = |read: Read| {
-            let mut form = Form::read("", "Ebs.Size=x&Ebs.Encrypted=maybe&A.b.c=1&D=&E=false").unwrap();
+    fn errors_name_the_parameter() {
+        let error_message = |read: Accessor| {
+            let mut form = Form::parse("", "Ebs.Size=x&Ebs.Encrypted=maybe&A.b.c=1&D=&E=false").unwrap();
             read(&mut form).unwrap_err().to_string()
         };
-        let cases: [(Read, &str); 5] = [
+        let cases: [(Accessor, &str); 5] = [
             (
-                |form| form.part("Ebs").number::<u64>("Size").map(drop),
+                |form| form.nested("Ebs").number::<u64>("Size").map(drop),
                 "InvalidParameterValue: Ebs.Size: \"x\"",
             ),
             (
-                |form| form.part("Ebs").flag("Encrypted").map(drop),
+                |form| form.nested("Ebs").flag("Encrypted").map(drop),
                 "InvalidParameterValue: Ebs.Encrypted: \"maybe\"",
             ),
             (
-                |form| form.part("Ebs").needed("Type").map(drop),
+                |form| form.nested("Ebs").required("Type").map(drop),
                 "MissingParameter: The request must contain the parameter Ebs.Type",
             ),
             (|form| form.list("A").map(drop), "UnsupportedOperation: The parameter A.b.c"),
-            (|form| mem::take(form).end(), "UnsupportedOperation: The parameter A.b.c"),
+            (|form| mem::take(form).finish(), "UnsupportedOperation: The parameter A.b.c"),
         ];
         for (read, expected) in cases {
-            let refused = refusal(read);
-            assert!(refused.starts_with(expected), "{refused}");
+            let message = error_message(read);
+            assert!(message.starts_with(expected), "{message}");
         }
-        assert!(Form::read("A=1", "A=2").is_err());
-        Form::read("", "D=&E=false").unwrap().end().unwrap();
+        assert!(Form::parse("A=1", "A=2").is_err());
+        Form::parse("", "D=&E=false").unwrap().finish().unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Images. They come by `photon image import`, and go here as well.
+//! EC2 actions that describe and deregister images. Images are created with `photon image import`.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,16 +12,16 @@ use super::{
     fault::{Code, Fault},
     ids,
     instances::ROOT_DEVICE,
-    lists::{Resource, Selection, Single, if_there},
+    lists::{GetById, Resource, Selection, none_if_not_found},
     tags,
-    volumes::gib,
+    volumes::bytes_to_gib,
     xml::Xml,
 };
 
 impl Resource for Image {
-    const ID: &'static str = ids::IMAGE;
+    const ID_PREFIX: &'static str = ids::IMAGE;
     const KIND: &'static str = "image";
-    const MISSING: Code = Code::NoImage;
+    const NOT_FOUND: Code = Code::NoImage;
 
     fn id(&self) -> &str {
         &self.id
@@ -35,9 +35,9 @@ impl Resource for Image {
         Some(&self.tags)
     }
 
-    fn values(&self, filter: &str) -> Option<Vec<String>> {
+    fn filter_values(&self, filter: &str) -> Option<Vec<String>> {
         Some(vec![match filter {
-            "image-id" => ids::shown(ids::IMAGE, &self.id),
+            "image-id" => ids::to_ec2(ids::IMAGE, &self.id),
             "name" => self.name.clone(),
             "description" => self.description.clone(),
             "is-public" => self.is_public.to_string(),
@@ -50,82 +50,85 @@ impl Resource for Image {
         }])
     }
 
-    async fn all(call: &Call) -> Result<Vec<Self>, Fault> {
-        let (mut all, mut page_token) = (Vec::new(), String::new());
+    async fn list_all(call: &Call) -> Result<Vec<Self>, Fault> {
+        let mut images = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListImagesRequest { page_token, ..ListImagesRequest::default() };
             let page = call.api().list_images(call.request(request)).await?.into_inner();
-            all.extend(page.images);
+            images.extend(page.images);
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok(all);
+                return Ok(images);
             }
         }
     }
 }
 
-impl Single for Image {
-    async fn one(call: &Call, image: String) -> Result<Option<Self>, Fault> {
+impl GetById for Image {
+    async fn get_by_id(call: &Call, image: String) -> Result<Option<Self>, Fault> {
         let request = GetImageRequest { image, ..GetImageRequest::default() };
-        if_there(call.api().get_image(call.request(request)).await)
+        none_if_not_found(call.api().get_image(call.request(request)).await)
     }
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "ImageId")?;
-    let (owners, users) = (call.form.texts("Owner")?, call.form.texts("ExecutableBy")?);
-    // There are no such images.
+    let selection = Selection::parse(&mut call.form, "ImageId")?;
+    let owners = call.form.string_list("Owner")?;
+    let users = call.form.string_list("ExecutableBy")?;
+    // Ignored: images are never deprecated or disabled.
     call.form.flag("IncludeDeprecated")?;
     call.form.flag("IncludeDisabled")?;
-    call.begin(Action::Read)?;
-    let mut all: Vec<Image> = wanted.candidates(&call).await?;
+    call.validate_and_authorize(Action::Read)?;
+    let mut images: Vec<Image> = selection.candidates(&call).await?;
     let accounts: BTreeMap<String, String> =
-        all.iter().map(|image| (image.project_id.clone(), call.account(&image.project_id))).collect();
-    let own = call.project();
+        images.iter().map(|image| (image.project_id.clone(), call.account(&image.project_id))).collect();
+    let own_project = call.project();
     let account = |image: &Image| accounts.get(&image.project_id).map_or("", String::as_str);
     let is_owned = |image: &Image| {
-        let is_it = |owner: &String| match owner.as_str() {
-            "self" => image.project_id == own,
+        let matches_owner = |owner: &String| match owner.as_str() {
+            "self" => image.project_id == own_project,
             number => account(image) == number,
         };
-        owners.is_empty() || owners.iter().any(is_it)
+        owners.is_empty() || owners.iter().any(matches_owner)
     };
-    // Those that somebody may use who has them from their owners.
-    let is_given =
+    // Images are either private or public, so `ExecutableBy` only matches `all`.
+    let is_executable =
         |image: &Image| users.is_empty() || (image.is_public && users.iter().any(|user| user == "all"));
-    all.retain(|image| is_owned(image) && is_given(image));
-    let (found, next) = wanted.of(all)?;
-    let images = found.iter().map(|image| shown(image, account(image)));
-    Ok(Xml::default().list("imagesSet", images).said("nextToken", &next))
+    images.retain(|image| is_owned(image) && is_executable(image));
+    let (page, next_token) = selection.select(images)?;
+    let images = page.iter().map(|image| image_xml(image, account(image)));
+    Ok(Xml::default().list("imagesSet", images).optional_text("nextToken", &next_token))
 }
 
-fn shown(image: &Image, account: &str) -> Xml {
-    let ebs = Xml::default().text("volumeSize", gib(image.disk_bytes)).text("deleteOnTermination", true);
-    // A kernel makes no disk.
+fn image_xml(image: &Image, account: &str) -> Xml {
+    let ebs =
+        Xml::default().text("volumeSize", bytes_to_gib(image.disk_bytes)).text("deleteOnTermination", true);
+    // A kernel-only image has no disk.
     let disks = (image.disk_bytes > 0).then(|| {
-        Xml::default().text("deviceName", ROOT_DEVICE).part("ebs", ebs.text("volumeType", "standard"))
+        Xml::default().text("deviceName", ROOT_DEVICE).element("ebs", ebs.text("volumeType", "standard"))
     });
     Xml::default()
-        .text("imageId", ids::shown(ids::IMAGE, &image.id))
+        .text("imageId", ids::to_ec2(ids::IMAGE, &image.id))
         .text("imageLocation", &image.name)
         .text("imageState", "available")
         .text("imageOwnerId", account)
-        .text("creationDate", ids::time(image.created_unix_ms))
+        .text("creationDate", ids::timestamp(image.created_unix_ms))
         .text("isPublic", image.is_public)
         .text("architecture", "x86_64")
         .text("imageType", "machine")
         .text("name", &image.name)
-        .said("description", &image.description)
+        .optional_text("description", &image.description)
         .text("rootDeviceType", "ebs")
         .text("rootDeviceName", ROOT_DEVICE)
         .list("blockDeviceMapping", disks)
         .text("virtualizationType", "hvm")
-        .list("tagSet", tags::shown(&image.tags))
+        .list("tagSet", tags::to_xml(&image.tags))
 }
 
 pub(super) async fn deregister(mut call: Call) -> Result<Xml, Fault> {
-    let image = ids::named(ids::IMAGE, &call.form.needed("ImageId")?);
-    call.begin(Action::Write)?;
+    let image = ids::from_ec2(ids::IMAGE, &call.form.required("ImageId")?);
+    call.validate_and_authorize(Action::Write)?;
     let request = DeleteImageRequest { image, ..DeleteImageRequest::default() };
     call.api().delete_image(call.request(request)).await?;
     Ok(Xml::default().text("return", true))

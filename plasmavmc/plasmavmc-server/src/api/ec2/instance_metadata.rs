@@ -6,7 +6,7 @@ use uuid::Uuid;
 use super::{ids, types, zones};
 use crate::{api::wire, config::Config, plan::Instance};
 
-/// Where the instances of this machine are.
+/// The zone and region of this node's instances.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct InstanceLocation {
     zone: String,
@@ -14,25 +14,26 @@ pub(crate) struct InstanceLocation {
 }
 
 impl InstanceLocation {
-    /// Where EC2's API is not spoken, there is no region.
+    /// The region is empty if the EC2 API is disabled.
     pub(crate) fn new(config: &Config) -> Self {
         let zone = config.node.as_ref().map_or("", |node| node.zone.as_str());
         let region = config.ec2.as_ref().map(|ec2| ec2.region.clone());
-        Self { zone: zones::called(zone).to_owned(), region: region.unwrap_or_default() }
+        Self { zone: zones::ec2_name(zone).to_owned(), region: region.unwrap_or_default() }
     }
 
-    /// An instance here, whose project has this number.
-    pub(in crate::api) fn words(&self, instance: &Instance, account: String) -> Ec2Guest {
-        let (record, shown) = (instance.record(), |kind, id: Uuid| ids::shown(kind, &id.to_string()));
+    /// Returns the EC2 metadata of a local instance owned by `account`.
+    pub(in crate::api) fn metadata(&self, instance: &Instance, account: String) -> Ec2Guest {
+        let record = instance.record();
+        let ec2_id = |kind, id: Uuid| ids::to_ec2(kind, &id.to_string());
         Ec2Guest {
-            instance_id: shown(ids::INSTANCE, instance.id),
-            reservation_id: shown(ids::RESERVATION, instance.id),
-            image_id: record.image.map(|image| shown(ids::IMAGE, image)).unwrap_or_default(),
+            instance_id: ec2_id(ids::INSTANCE, instance.id),
+            reservation_id: ec2_id(ids::RESERVATION, instance.id),
+            image_id: record.image.map(|image| ec2_id(ids::IMAGE, image)).unwrap_or_default(),
             instance_type: types::name(record.cpus, record.memory_mib),
             availability_zone: self.zone.clone(),
             region: self.region.clone(),
             account_id: account,
-            launch_time: ids::time(wire::signed(record.stamp.created_unix_ms)),
+            launch_time: ids::timestamp(wire::to_i64(record.stamp.created_unix_ms)),
         }
     }
 }
@@ -46,12 +47,13 @@ mod tests {
             keys::Kind,
             records::{InstanceRecord, Stamp},
         },
-        plan::examples::{self, Cloud},
+        plan::examples::{self, PlanFixture},
     };
 
     #[test]
-    fn guest_is_told_the_ids_by_which_its_owner_finds_it() {
-        let (mut cloud, id) = (Cloud::new(), Uuid::from_u128(0x0193_f2b4));
+    fn metadata_uses_same_ids_as_api() {
+        let mut cloud = PlanFixture::new();
+        let id = Uuid::from_u128(0x0193_f2b4);
         let stamp = Stamp { created_unix_ms: 1_500, ..Stamp::default() };
         let record =
             InstanceRecord { image: Some(id), memory_mib: 512, stamp, ..examples::instance(&[], &[]) };
@@ -61,7 +63,8 @@ mod tests {
             ec2: Some(Ec2Config::default()),
             ..Config::default()
         };
-        let words = InstanceLocation::new(&config).words(&cloud.instance(id), "100000000001".to_owned());
+        let metadata =
+            InstanceLocation::new(&config).metadata(&cloud.instance(id), "100000000001".to_owned());
         let expected = Ec2Guest {
             instance_id: "i-0000000000000000000000000193f2b4".to_owned(),
             reservation_id: "r-0000000000000000000000000193f2b4".to_owned(),
@@ -72,7 +75,7 @@ mod tests {
             account_id: "100000000001".to_owned(),
             launch_time: "1970-01-01T00:00:01.000Z".to_owned(),
         };
-        assert_eq!(words, expected);
+        assert_eq!(metadata, expected);
         assert_eq!(InstanceLocation::new(&Config::default()).region, "");
     }
 }

@@ -1,4 +1,4 @@
-//! Instances as EC2's clients see them.
+//! EC2 actions that describe instances and their status.
 
 use photon_runtime::Action;
 use plasmavmc_proto::v1::{AttachedVolume, NetworkInterface, State};
@@ -7,42 +7,43 @@ use super::{
     Call,
     fault::Fault,
     ids,
-    instance_view::{Condition, InstanceView, addresses},
+    instance_view::{Ec2State, InstanceView, addresses},
     lists::Selection,
     networks, tags,
     xml::Xml,
 };
 
-/// What guests call their disks. EC2's clients ask for that.
+/// The root disk's device name in the guest, which EC2 clients expect.
 pub(super) const ROOT_DEVICE: &str = "/dev/vda";
 
 impl InstanceView {
-    /// All that is told of it.
-    fn shown(&self) -> Xml {
-        let (instance, condition) = (&self.instance, self.condition());
-        let network = instance.interfaces.first().map(|nic| ids::shown(ids::NETWORK, &nic.network_id));
-        let placement = Xml::default().said("availabilityZone", &self.zone).text("tenancy", "default");
-        let placement = placement.said("groupId", &ids::shown(ids::GROUP, &instance.group_id));
-        let shown = Xml::default()
-            .text("instanceId", ids::shown(ids::INSTANCE, &instance.id))
-            .said("imageId", &ids::shown(ids::IMAGE, &instance.image_id))
-            .part("instanceState", condition.shown())
+    fn to_xml(&self) -> Xml {
+        let instance = &self.instance;
+        let state = self.ec2_state();
+        let network = instance.interfaces.first().map(|nic| ids::to_ec2(ids::NETWORK, &nic.network_id));
+        let placement =
+            Xml::default().optional_text("availabilityZone", &self.zone).text("tenancy", "default");
+        let placement = placement.optional_text("groupId", &ids::to_ec2(ids::GROUP, &instance.group_id));
+        let xml = Xml::default()
+            .text("instanceId", ids::to_ec2(ids::INSTANCE, &instance.id))
+            .optional_text("imageId", &ids::to_ec2(ids::IMAGE, &instance.image_id))
+            .element("instanceState", state.to_xml())
             .text("privateDnsName", &instance.host_name)
             .text("dnsName", "")
-            .said("keyName", instance.key_pairs.first().map_or("", String::as_str))
+            .optional_text("keyName", instance.key_pairs.first().map_or("", String::as_str))
             .text("amiLaunchIndex", 0)
             .text("instanceType", self.type_name())
-            .text("launchTime", ids::time(instance.created_unix_ms))
-            .part("placement", placement)
-            .part("monitoring", Xml::default().text("state", "disabled"))
-            .said("subnetId", &network.unwrap_or_default())
-            .said("privateIpAddress", self.addresses(false).next().unwrap_or_default())
-            .said("ipv6Address", self.addresses(true).next().unwrap_or_default())
-            .text("vpcId", networks::vpc(&instance.project_id))
+            .text("launchTime", ids::timestamp(instance.created_unix_ms))
+            .element("placement", placement)
+            .element("monitoring", Xml::default().text("state", "disabled"))
+            .optional_text("subnetId", &network.unwrap_or_default())
+            .optional_text("privateIpAddress", self.addresses(false).next().unwrap_or_default())
+            .optional_text("ipv6Address", self.addresses(true).next().unwrap_or_default())
+            .text("vpcId", networks::vpc_id(&instance.project_id))
             .text("sourceDestCheck", true)
             .text("ebsOptimized", false)
             .list("groupSet", self.groups.clone())
-            .part(
+            .element(
                 "metadataOptions",
                 Xml::default()
                     .text("state", "applied")
@@ -55,13 +56,13 @@ impl InstanceView {
             .text("rootDeviceName", ROOT_DEVICE)
             .list("blockDeviceMapping", self.disks())
             .text("virtualizationType", "hvm")
-            .list("tagSet", tags::shown(&instance.tags))
-            .list("networkInterfaceSet", instance.interfaces.iter().enumerate().map(interface));
+            .list("tagSet", tags::to_xml(&instance.tags))
+            .list("networkInterfaceSet", instance.interfaces.iter().enumerate().map(interface_xml));
         match instance.reason.as_str() {
-            "" => shown,
+            "" => xml,
             reason => {
                 let code = if instance.state() == State::Failed { "Server.InternalError" } else { "Server" };
-                shown.part("stateReason", Xml::default().text("code", code).text("message", reason))
+                xml.element("stateReason", Xml::default().text("code", code).text("message", reason))
             }
         }
     }
@@ -70,20 +71,21 @@ impl InstanceView {
         let disks = self.instance.volumes.iter().enumerate();
         disks.map(|(index, disk)| {
             let ebs = Xml::default()
-                .text("volumeId", ids::shown(ids::VOLUME, &disk.volume_id))
-                .text("status", self.attachment())
+                .text("volumeId", ids::to_ec2(ids::VOLUME, &disk.volume_id))
+                .text("status", self.attachment_status())
                 .text("deleteOnTermination", disk.ends_with_instance);
-            Xml::default().text("deviceName", device(index, disk)).part("ebs", ebs)
+            Xml::default().text("deviceName", device(index, disk)).element("ebs", ebs)
         })
     }
 
-    /// What it is part of. Here that is nothing but the instance.
+    /// Renders a reservation that contains only this instance.
     fn reservation(&self, account: &str) -> Xml {
         reservation(std::slice::from_ref(self), account)
     }
 }
 
-/// The name that a disk was attached with, or else what guests call one at its place after a boot.
+/// Returns the device name given at attachment, or else the name that a guest assigns to this position at
+/// boot.
 pub(super) fn device(index: usize, disk: &AttachedVolume) -> String {
     if !disk.device.is_empty() {
         return disk.device.clone();
@@ -92,75 +94,77 @@ pub(super) fn device(index: usize, disk: &AttachedVolume) -> String {
     format!("/dev/vd{letter}")
 }
 
-fn interface((index, nic): (usize, &NetworkInterface)) -> Xml {
+fn interface_xml((index, nic): (usize, &NetworkInterface)) -> Xml {
     let address = |address: &str| Xml::default().text("privateIpAddress", address);
     let attachment = Xml::default()
         .text("deviceIndex", index)
         .text("status", "attached")
         .text("deleteOnTermination", nic.ends_with_instance);
     Xml::default()
-        .text("networkInterfaceId", ids::shown(ids::PORT, &nic.port_id))
-        .text("subnetId", ids::shown(ids::NETWORK, &nic.network_id))
+        .text("networkInterfaceId", ids::to_ec2(ids::PORT, &nic.port_id))
+        .text("subnetId", ids::to_ec2(ids::NETWORK, &nic.network_id))
         .text("macAddress", &nic.mac_address)
         .text("status", "in-use")
         .text("sourceDestCheck", true)
-        .said("privateIpAddress", addresses(nic, false).next().unwrap_or_default())
+        .optional_text("privateIpAddress", addresses(nic, false).next().unwrap_or_default())
         .list("privateIpAddressesSet", addresses(nic, false).map(address))
         .list(
             "ipv6AddressesSet",
             addresses(nic, true).map(|address| Xml::default().text("ipv6Address", address)),
         )
-        .part("attachment", attachment)
+        .element("attachment", attachment)
 }
 
-/// Instances that were asked for at once.
+/// Renders a reservation: the instances launched by one request.
 pub(super) fn reservation(instances: &[InstanceView], account: &str) -> Xml {
-    let first = instances.first().map(|first| ids::shown(ids::RESERVATION, &first.instance.id));
+    let first = instances.first().map(|first| ids::to_ec2(ids::RESERVATION, &first.instance.id));
     Xml::default()
         .text("reservationId", first.unwrap_or_default())
         .text("ownerId", account)
         .list("groupSet", [])
-        .list("instancesSet", instances.iter().map(InstanceView::shown))
+        .list("instancesSet", instances.iter().map(InstanceView::to_xml))
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "InstanceId")?;
-    call.begin(Action::Read)?;
-    let (mut found, next) = wanted.of(wanted.candidates::<InstanceView>(&call).await?)?;
-    if let Err(status) = networks::add_groups(&call, &mut found).await {
+    let selection = Selection::parse(&mut call.form, "InstanceId")?;
+    call.validate_and_authorize(Action::Read)?;
+    let candidates = selection.candidates::<InstanceView>(&call).await?;
+    let (mut views, next_token) = selection.select(candidates)?;
+    if let Err(status) = networks::add_groups(&call, &mut views).await {
         tracing::warn!(why = status.message(), "instances are described without their security groups");
     }
     let account = call.account(call.project());
-    let reservations = found.iter().map(|known| known.reservation(&account));
-    Ok(Xml::default().list("reservationSet", reservations).said("nextToken", &next))
+    let reservations = views.iter().map(|view| view.reservation(&account));
+    Ok(Xml::default().list("reservationSet", reservations).optional_text("nextToken", &next_token))
 }
 
-/// Those that run, unless all are asked for.
+/// Handles `DescribeInstanceStatus`. Lists only running instances unless `IncludeAllInstances` is set.
 pub(super) async fn status(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "InstanceId")?;
-    let are_all = call.form.flag("IncludeAllInstances")?;
-    call.begin(Action::Read)?;
-    let (mut found, next) = wanted.of(wanted.candidates::<InstanceView>(&call).await?)?;
-    found.retain(|known| are_all || known.condition() == Condition::RUNNING);
-    let statuses = found.iter().map(|known| {
-        let (machine, instance) = health(known);
+    let selection = Selection::parse(&mut call.form, "InstanceId")?;
+    let include_all = call.form.flag("IncludeAllInstances")?;
+    call.validate_and_authorize(Action::Read)?;
+    let candidates = selection.candidates::<InstanceView>(&call).await?;
+    let (mut views, next_token) = selection.select(candidates)?;
+    views.retain(|view| include_all || view.ec2_state() == Ec2State::RUNNING);
+    let statuses = views.iter().map(|view| {
+        let (system_status, instance_status) = health(view);
         Xml::default()
-            .text("instanceId", ids::shown(ids::INSTANCE, &known.instance.id))
-            .said("availabilityZone", &known.zone)
-            .part("instanceState", known.condition().shown())
-            .part("instanceStatus", Xml::default().text("status", instance))
-            .part("systemStatus", Xml::default().text("status", machine))
+            .text("instanceId", ids::to_ec2(ids::INSTANCE, &view.instance.id))
+            .optional_text("availabilityZone", &view.zone)
+            .element("instanceState", view.ec2_state().to_xml())
+            .element("instanceStatus", Xml::default().text("status", instance_status))
+            .element("systemStatus", Xml::default().text("status", system_status))
     });
-    Ok(Xml::default().list("instanceStatusSet", statuses).said("nextToken", &next))
+    Ok(Xml::default().list("instanceStatusSet", statuses).optional_text("nextToken", &next_token))
 }
 
-/// How the machine of an instance is, and the instance itself.
-fn health(known: &InstanceView) -> (&'static str, &'static str) {
-    match (known.instance.state(), known.condition()) {
+/// Returns the system (node) status and the instance status.
+fn health(view: &InstanceView) -> (&'static str, &'static str) {
+    match (view.instance.state(), view.ec2_state()) {
         (State::Unknown, _) => ("impaired", "insufficient-data"),
         (State::Failed, _) => ("ok", "impaired"),
-        (_, Condition::RUNNING) => ("ok", "ok"),
-        (_, Condition::PENDING) => ("initializing", "initializing"),
+        (_, Ec2State::RUNNING) => ("ok", "ok"),
+        (_, Ec2State::PENDING) => ("initializing", "initializing"),
         _ => ("not-applicable", "not-applicable"),
     }
 }

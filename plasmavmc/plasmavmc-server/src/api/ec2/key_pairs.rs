@@ -1,4 +1,4 @@
-//! Key pairs. A private key that is made here is told once, and kept nowhere.
+//! EC2 key pair actions. A generated private key is returned once and never stored.
 
 use std::collections::HashMap;
 
@@ -18,13 +18,13 @@ use super::{
 };
 use crate::open_ssh;
 
-/// The kinds that EC2 knows, as public keys begin and as it calls them.
-const KINDS: [(&str, &str); 2] = [("ssh-ed25519 ", "ed25519"), ("ssh-rsa ", "rsa")];
+/// The public key prefix and EC2 name of each key type.
+const KEY_TYPES: [(&str, &str); 2] = [("ssh-ed25519 ", "ed25519"), ("ssh-rsa ", "rsa")];
 
 impl Resource for KeyPair {
-    const ID: &'static str = ids::KEY_PAIR;
+    const ID_PREFIX: &'static str = ids::KEY_PAIR;
     const KIND: &'static str = "key-pair";
-    const MISSING: Code = Code::NoKeyPair;
+    const NOT_FOUND: Code = Code::NoKeyPair;
 
     fn id(&self) -> &str {
         &self.id
@@ -38,101 +38,104 @@ impl Resource for KeyPair {
         Some(&self.tags)
     }
 
-    fn values(&self, filter: &str) -> Option<Vec<String>> {
+    fn filter_values(&self, filter: &str) -> Option<Vec<String>> {
         Some(vec![match filter {
             "key-name" => self.name.clone(),
-            "key-pair-id" => ids::shown(ids::KEY_PAIR, &self.id),
+            "key-pair-id" => ids::to_ec2(ids::KEY_PAIR, &self.id),
             "fingerprint" => self.fingerprint.clone(),
             _ => return None,
         }])
     }
 
-    async fn all(call: &Call) -> Result<Vec<Self>, Fault> {
-        let (mut all, mut page_token) = (Vec::new(), String::new());
+    async fn list_all(call: &Call) -> Result<Vec<Self>, Fault> {
+        let mut key_pairs = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListKeyPairsRequest { page_token, ..ListKeyPairsRequest::default() };
             let page = call.api().list_key_pairs(call.request(request)).await?.into_inner();
-            all.extend(page.key_pairs);
+            key_pairs.extend(page.key_pairs);
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok(all);
+                return Ok(key_pairs);
             }
         }
     }
 }
 
-/// What is told of all of them.
-fn shown(pair: &KeyPair) -> Xml {
+/// Renders the fields common to all key pair responses.
+fn key_pair_xml(pair: &KeyPair) -> Xml {
     Xml::default()
-        .text("keyPairId", ids::shown(ids::KEY_PAIR, &pair.id))
+        .text("keyPairId", ids::to_ec2(ids::KEY_PAIR, &pair.id))
         .text("keyName", &pair.name)
         .text("keyFingerprint", &pair.fingerprint)
-        .list("tagSet", tags::shown(&pair.tags))
+        .list("tagSet", tags::to_xml(&pair.tags))
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "KeyPairId")?.and(call.form.texts("KeyName")?);
-    let has_keys = call.form.flag("IncludePublicKey")?;
-    call.begin(Action::Read)?;
-    let (found, _) = wanted.of(KeyPair::all(&call).await?)?;
-    let pairs = found.iter().map(|pair| {
-        let kind = KINDS.iter().find(|(begins, _)| pair.public_key.starts_with(*begins));
-        shown(pair)
-            .said("keyType", kind.map_or("", |(_, kind)| *kind))
-            .text("createTime", ids::time(pair.created_unix_ms))
-            .said("publicKey", if has_keys { &pair.public_key } else { "" })
+    let selection =
+        Selection::parse(&mut call.form, "KeyPairId")?.with_names(call.form.string_list("KeyName")?);
+    let include_public_key = call.form.flag("IncludePublicKey")?;
+    call.validate_and_authorize(Action::Read)?;
+    let (selected, _) = selection.select(KeyPair::list_all(&call).await?)?;
+    let pairs = selected.iter().map(|pair| {
+        let kind = KEY_TYPES.iter().find(|(prefix, _)| pair.public_key.starts_with(*prefix));
+        key_pair_xml(pair)
+            .optional_text("keyType", kind.map_or("", |(_, kind)| *kind))
+            .text("createTime", ids::timestamp(pair.created_unix_ms))
+            .optional_text("publicKey", if include_public_key { &pair.public_key } else { "" })
     });
     Ok(Xml::default().list("keySet", pairs))
 }
 
 pub(super) async fn import(mut call: Call) -> Result<Xml, Fault> {
-    let name = call.form.needed("KeyName")?;
-    let key = STANDARD.decode(call.form.needed("PublicKeyMaterial")?);
+    let name = call.form.required("KeyName")?;
+    let key = STANDARD.decode(call.form.required("PublicKeyMaterial")?);
     let key = key.ok().and_then(|key| String::from_utf8(key).ok());
     let public_key = key
         .ok_or_else(|| Fault::new(Code::InvalidKeyFormat, "PublicKeyMaterial is not Base64-encoded text"))?;
-    let tags = tags::specified(&mut call.form, "key-pair")?;
-    call.begin(Action::Write)?;
-    Ok(shown(&take(&call, name, public_key, tags).await?))
+    let tags = tags::parse_specification(&mut call.form, "key-pair")?;
+    call.validate_and_authorize(Action::Write)?;
+    Ok(key_pair_xml(&import_public_key(&call, name, public_key, tags).await?))
 }
 
-/// Takes a public key.
-async fn take(
+async fn import_public_key(
     call: &Call,
     name: String,
     public_key: String,
     tags: HashMap<String, String>,
 ) -> Result<KeyPair, Fault> {
     let request = ImportKeyPairRequest { name, public_key, tags, ..ImportKeyPairRequest::default() };
-    let taken = call.api().import_key_pair(call.request(request)).await;
-    taken.map(tonic::Response::into_inner).map_err(|status| match Fault::from(status) {
-        Fault { words, .. } if words.starts_with("public_key: ") => Fault::new(Code::InvalidKeyFormat, words),
+    let result = call.api().import_key_pair(call.request(request)).await;
+    result.map(tonic::Response::into_inner).map_err(|status| match Fault::from(status) {
+        Fault { message, .. } if message.starts_with("public_key: ") => {
+            Fault::new(Code::InvalidKeyFormat, message)
+        }
         fault => fault,
     })
 }
 
-/// Makes a key of Ed25519, unless somebody insists on another kind.
+/// Generates an Ed25519 key pair. Other key types are rejected.
 pub(super) async fn create(mut call: Call) -> Result<Xml, Fault> {
-    let name = call.form.needed("KeyName")?;
-    call.form.only("KeyType", &["ed25519"])?;
-    call.form.only("KeyFormat", &["pem"])?;
-    let tags = tags::specified(&mut call.form, "key-pair")?;
-    call.begin(Action::Write)?;
-    let made = open_ssh::KeyPair::new(&rand::random(), &name);
-    let made = made.ok_or_else(|| Fault::new(Code::InternalError, "Key generation failed"))?;
-    let taken = take(&call, name, made.public, tags).await?;
-    Ok(shown(&taken).text("keyMaterial", made.private))
+    let name = call.form.required("KeyName")?;
+    call.form.allow_only("KeyType", &["ed25519"])?;
+    call.form.allow_only("KeyFormat", &["pem"])?;
+    let tags = tags::parse_specification(&mut call.form, "key-pair")?;
+    call.validate_and_authorize(Action::Write)?;
+    let generated = open_ssh::KeyPair::new(&rand::random(), &name);
+    let generated = generated.ok_or_else(|| Fault::new(Code::InternalError, "Key generation failed"))?;
+    let imported = import_public_key(&call, name, generated.public, tags).await?;
+    Ok(key_pair_xml(&imported).text("keyMaterial", generated.private))
 }
 
-/// One that is not there is gone, too.
+/// Deletes a key pair. Succeeds if it does not exist.
 pub(super) async fn delete(mut call: Call) -> Result<Xml, Fault> {
-    let named = match call.form.take("KeyPairId") {
-        Some(id) => ids::named(ids::KEY_PAIR, &id),
-        None => call.form.needed("KeyName")?,
+    let id_or_name = match call.form.take("KeyPairId") {
+        Some(id) => ids::from_ec2(ids::KEY_PAIR, &id),
+        None => call.form.required("KeyName")?,
     };
     call.form.text("KeyName");
-    call.begin(Action::Write)?;
-    let request = DeleteKeyPairRequest { key_pair: named, ..DeleteKeyPairRequest::default() };
+    call.validate_and_authorize(Action::Write)?;
+    let request = DeleteKeyPairRequest { key_pair: id_or_name, ..DeleteKeyPairRequest::default() };
     match call.api().delete_key_pair(call.request(request)).await {
         Err(status) if status.code() != tonic::Code::NotFound => Err(status.into()),
         _ => Ok(Xml::default().text("return", true)),

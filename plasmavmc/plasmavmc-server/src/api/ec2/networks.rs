@@ -1,4 +1,4 @@
-//! Subnets, security groups and the VPC, to look them up. Each has its name as the tag `Name`.
+//! Read-only EC2 views of subnets, security groups and the VPC. Names are exposed as the `Name` tag.
 
 use std::collections::HashMap;
 
@@ -33,14 +33,14 @@ struct SecurityGroup {
 }
 
 /// The id of a project's only VPC.
-pub(super) fn vpc(project: &str) -> String {
+pub(super) fn vpc_id(project: &str) -> String {
     format!("vpc-{}", project.replace('-', ""))
 }
 
 impl Resource for Subnet {
-    const ID: &'static str = ids::NETWORK;
+    const ID_PREFIX: &'static str = ids::NETWORK;
     const KIND: &'static str = "subnet";
-    const MISSING: Code = Code::NoSubnet;
+    const NOT_FOUND: Code = Code::NoSubnet;
 
     fn id(&self) -> &str {
         &self.id
@@ -54,10 +54,10 @@ impl Resource for Subnet {
         Some(&self.tags)
     }
 
-    fn values(&self, filter: &str) -> Option<Vec<String>> {
+    fn filter_values(&self, filter: &str) -> Option<Vec<String>> {
         Some(vec![match filter {
             "vpc-id" => self.vpc.clone(),
-            "subnet-id" => ids::shown(Self::ID, &self.id),
+            "subnet-id" => ids::to_ec2(Self::ID_PREFIX, &self.id),
             "cidr-block" | "cidrBlock" => self.cidr.clone(),
             "default-for-az" | "defaultForAz" => (self.name() == "default").to_string(),
             "state" => "available".to_owned(),
@@ -65,12 +65,12 @@ impl Resource for Subnet {
         }])
     }
 
-    async fn all(call: &Call) -> Result<Vec<Self>, Fault> {
-        let networks = call.api().networks.usable(call.project()).await?.into_iter();
+    async fn list_all(call: &Call) -> Result<Vec<Self>, Fault> {
+        let networks = call.api().networks.usable_networks(call.project()).await?.into_iter();
         Ok(networks
             .map(|(network, ranges)| Self {
                 id: network.id,
-                vpc: vpc(call.project()),
+                vpc: vpc_id(call.project()),
                 cidr: ranges.into_iter().find(|range| !range.contains(':')).unwrap_or_default(),
                 tags: [("Name".to_owned(), network.name)].into(),
             })
@@ -79,9 +79,9 @@ impl Resource for Subnet {
 }
 
 impl Resource for SecurityGroup {
-    const ID: &'static str = ids::SECURITY_GROUP;
+    const ID_PREFIX: &'static str = ids::SECURITY_GROUP;
     const KIND: &'static str = "security-group";
-    const MISSING: Code = Code::NoGroup;
+    const NOT_FOUND: Code = Code::NoGroup;
 
     fn id(&self) -> &str {
         &self.id
@@ -95,22 +95,22 @@ impl Resource for SecurityGroup {
         Some(&self.tags)
     }
 
-    fn values(&self, filter: &str) -> Option<Vec<String>> {
+    fn filter_values(&self, filter: &str) -> Option<Vec<String>> {
         Some(vec![match filter {
             "vpc-id" => self.vpc.clone(),
-            "group-id" => ids::shown(Self::ID, &self.id),
+            "group-id" => ids::to_ec2(Self::ID_PREFIX, &self.id),
             "group-name" => self.name().to_owned(),
             "description" => self.description.clone(),
             _ => return None,
         }])
     }
 
-    async fn all(call: &Call) -> Result<Vec<Self>, Fault> {
+    async fn list_all(call: &Call) -> Result<Vec<Self>, Fault> {
         let groups = call.api().networks.security_groups(call.project()).await?.into_iter();
         Ok(groups
             .map(|group| Self {
                 id: group.id,
-                vpc: vpc(call.project()),
+                vpc: vpc_id(call.project()),
                 description: group.description,
                 tags: [("Name".to_owned(), group.name)].into(),
             })
@@ -119,45 +119,47 @@ impl Resource for SecurityGroup {
 }
 
 pub(super) async fn subnets(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "SubnetId")?;
-    call.begin(Action::Read)?;
-    let (found, next) = wanted.of(Subnet::all(&call).await?)?;
-    let shown = found.iter().map(|subnet| {
+    let selection = Selection::parse(&mut call.form, "SubnetId")?;
+    call.validate_and_authorize(Action::Read)?;
+    let (page, next_token) = selection.select(Subnet::list_all(&call).await?)?;
+    let items = page.iter().map(|subnet| {
         Xml::default()
-            .text("subnetId", ids::shown(ids::NETWORK, &subnet.id))
+            .text("subnetId", ids::to_ec2(ids::NETWORK, &subnet.id))
             .text("vpcId", &subnet.vpc)
             .text("state", "available")
-            .said("cidrBlock", &subnet.cidr)
-            .text("availabilityZone", zones::called(""))
+            .optional_text("cidrBlock", &subnet.cidr)
+            .text("availabilityZone", zones::ec2_name(""))
             .text("defaultForAz", subnet.name() == "default")
             .text("mapPublicIpOnLaunch", false)
-            .list("tagSet", tags::shown(&subnet.tags))
+            .list("tagSet", tags::to_xml(&subnet.tags))
     });
-    Ok(Xml::default().list("subnetSet", shown).said("nextToken", &next))
+    Ok(Xml::default().list("subnetSet", items).optional_text("nextToken", &next_token))
 }
 
 pub(super) async fn security_groups(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "GroupId")?.and(call.form.texts("GroupName")?);
-    call.begin(Action::Read)?;
-    let (found, next) = wanted.of(SecurityGroup::all(&call).await?)?;
-    let shown = found.iter().map(|group| {
+    let selection =
+        Selection::parse(&mut call.form, "GroupId")?.with_names(call.form.string_list("GroupName")?);
+    call.validate_and_authorize(Action::Read)?;
+    let (page, next_token) = selection.select(SecurityGroup::list_all(&call).await?)?;
+    let items = page.iter().map(|group| {
         Xml::default()
-            .text("groupId", ids::shown(ids::SECURITY_GROUP, &group.id))
+            .text("groupId", ids::to_ec2(ids::SECURITY_GROUP, &group.id))
             .text("groupName", group.name())
             .text("vpcId", &group.vpc)
             .text("groupDescription", &group.description)
             .text("ownerId", call.account(call.project()))
-            .list("tagSet", tags::shown(&group.tags))
+            .list("tagSet", tags::to_xml(&group.tags))
     });
-    Ok(Xml::default().list("securityGroupInfo", shown).said("nextToken", &next))
+    Ok(Xml::default().list("securityGroupInfo", items).optional_text("nextToken", &next_token))
 }
 
 pub(super) async fn vpcs(mut call: Call) -> Result<Xml, Fault> {
-    let (named, filters, own) =
-        (call.form.texts("VpcId")?, Filters::read(&mut call.form)?, vpc(call.project()));
+    let vpc_ids = call.form.string_list("VpcId")?;
+    let filters = Filters::parse(&mut call.form)?;
+    let project_vpc = vpc_id(call.project());
     call.form.text("MaxResults");
-    call.begin(Action::Read)?;
-    if let Some(other) = named.iter().find(|named| **named != own) {
+    call.validate_and_authorize(Action::Read)?;
+    if let Some(other) = vpc_ids.iter().find(|id| **id != project_vpc) {
         return Err(Fault::new(Code::NoVpc, format!("There is no VPC {other:?} in the project")));
     }
     let values = |id: &String, filter: &str| match filter {
@@ -166,40 +168,35 @@ pub(super) async fn vpcs(mut call: Call) -> Result<Xml, Fault> {
         "state" => Some(vec!["available".to_owned()]),
         _ => None,
     };
-    let shown = |id| {
+    let to_xml = |id| {
         Xml::default()
             .text("vpcId", id)
             .text("state", "available")
             .text("isDefault", true)
             .text("instanceTenancy", "default")
     };
-    Ok(Xml::default().list("vpcSet", filters.keep(vec![own], &String::new(), values)?.into_iter().map(shown)))
+    let vpcs = filters.apply(vec![project_vpc], &String::new(), values)?;
+    Ok(Xml::default().list("vpcSet", vpcs.into_iter().map(to_xml)))
 }
 
-/// Adds the security groups of their first interfaces to instances.
+/// Fills in each instance's security groups from its first interface.
 pub(super) async fn add_groups(call: &Call, instances: &mut [InstanceView]) -> Result<(), Status> {
-    if instances.iter().all(|known| known.instance.interfaces.is_empty()) {
+    if instances.iter().all(|view| view.instance.interfaces.is_empty()) {
         return Ok(());
     }
     let networks = &call.api().networks;
     let (groups, mut ports) =
         tokio::try_join!(networks.security_groups(call.project()), networks.port_groups(call.project()))?;
     let names: HashMap<_, _> = groups.into_iter().map(|group| (group.id, group.name)).collect();
-    let shown = |id: String| {
+    let group_xml = |id: String| {
         Xml::default()
-            .text("groupId", ids::shown(ids::SECURITY_GROUP, &id))
-            .said("groupName", names.get(&id).map_or("", String::as_str))
+            .text("groupId", ids::to_ec2(ids::SECURITY_GROUP, &id))
+            .optional_text("groupName", names.get(&id).map_or("", String::as_str))
     };
-    for known in instances {
-        known.groups = known
-            .instance
-            .interfaces
-            .first()
-            .and_then(|nic| ports.remove(&nic.port_id))
-            .into_iter()
-            .flatten()
-            .map(shown)
-            .collect();
+    for view in instances {
+        let first_nic = view.instance.interfaces.first();
+        let group_ids = first_nic.and_then(|nic| ports.remove(&nic.port_id));
+        view.groups = group_ids.into_iter().flatten().map(group_xml).collect();
     }
     Ok(())
 }

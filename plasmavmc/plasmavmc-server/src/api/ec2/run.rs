@@ -1,4 +1,4 @@
-//! New instances.
+//! The `RunInstances` action.
 
 mod launch_spec;
 
@@ -16,7 +16,7 @@ use tonic::Status;
 use self::launch_spec::LaunchSpec;
 use super::{
     Call,
-    call::by,
+    call::request_as,
     fault::{Code, Fault},
     instance_view::InstanceView,
     instances::reservation,
@@ -26,47 +26,49 @@ use super::{
 use crate::api::Api;
 
 pub(super) async fn run(mut call: Call) -> Result<Xml, Fault> {
-    let mut order = LaunchSpec::read(&mut call.form)?;
-    call.begin(Action::Write)?;
-    let zones = Zones::read(&call).await?;
-    order.request.zone = zones.named(&order.request.zone)?;
-    let (api, principal) = (call.api().clone(), Arc::clone(&call.principal));
-    // Also if whoever calls gives up meanwhile, all are there or none.
-    let creation = async move { Ok::<_, Status>(order.create(&api, &principal).await) };
-    let made = call.api().errands.run("instances of EC2's", creation.boxed()).await??;
-    let made: Vec<_> = made.into_iter().map(|instance| InstanceView::new(instance, &zones)).collect();
-    Ok(reservation(&made, &call.account(call.project())))
+    let mut spec = LaunchSpec::parse(&mut call.form)?;
+    call.validate_and_authorize(Action::Write)?;
+    let zones = Zones::load(&call).await?;
+    spec.request.zone = zones.resolve(&spec.request.zone)?;
+    let api = call.api().clone();
+    let principal = Arc::clone(&call.principal);
+    // Run detached, so that the launch completes or rolls back even if the caller disconnects.
+    let creation = async move { Ok::<_, Status>(spec.create(&api, &principal).await) };
+    let instances = call.api().detached.run("EC2 instance launch", creation.boxed()).await??;
+    let instances: Vec<_> =
+        instances.into_iter().map(|instance| InstanceView::new(instance, &zones)).collect();
+    Ok(reservation(&instances, &call.account(call.project())))
 }
 
 impl LaunchSpec {
-    /// Creates as many instances as there may be. If that is less than there have to be, none stays.
+    /// Creates up to `MaxCount` instances. Rolls back if fewer than `MinCount` can be created.
     async fn create(&self, api: &Api, principal: &Arc<Principal>) -> Result<Vec<Instance>, Fault> {
-        let mut made = Vec::new();
-        for index in 0..self.most {
+        let mut instances = Vec::new();
+        for index in 0..self.max_count {
             let request = CreateInstanceRequest { client_token: self.token(index), ..self.request.clone() };
             match create(api, principal, request).await {
-                Ok(instance) => made.push(instance),
-                Err(_no_more) if index >= self.least => break,
+                Ok(instance) => instances.push(instance),
+                Err(_fault) if index >= self.min_count => break,
                 Err(fault) => {
-                    undo(api, principal, &made).await;
+                    roll_back(api, principal, &instances).await;
                     return Err(fault);
                 }
             }
         }
         if self.volume != UpdateVolumeRequest::default() {
-            for instance in &made {
+            for instance in &instances {
                 let Some(disk) = instance.volumes.first() else { continue };
                 let request = UpdateVolumeRequest { volume: disk.volume_id.clone(), ..self.volume.clone() };
-                if let Err(status) = api.update_volume(by(principal, request)).await {
-                    undo(api, principal, &made).await;
+                if let Err(status) = api.update_volume(request_as(principal, request)).await {
+                    roll_back(api, principal, &instances).await;
                     return Err(status.into());
                 }
             }
         }
-        Ok(made)
+        Ok(instances)
     }
 
-    /// By what one of the instances is known if the same request comes again.
+    /// Derives one instance's idempotency token from the request's client token.
     fn token(&self, index: u32) -> String {
         match self.client_token.as_str() {
             "" => String::new(),
@@ -80,22 +82,22 @@ async fn create(
     principal: &Arc<Principal>,
     request: CreateInstanceRequest,
 ) -> Result<Instance, Fault> {
-    let begun = api.create_instance(by(principal, request)).await?.into_inner();
-    let instance = begun.instance.unwrap_or_default();
+    let operation = api.create_instance(request_as(principal, request)).await?.into_inner();
+    let instance = operation.instance.unwrap_or_default();
     match instance.state() {
-        // An earlier request with the same token has made it, and was not carried out as a whole.
+        // An earlier request with the same token created the instance and was rolled back.
         State::Deleting => {
-            let words = "The instance of this client token is being deleted; try again";
-            Err(Fault::new(Code::Unavailable, words))
+            let message = "The instance of this client token is being deleted; try again";
+            Err(Fault::new(Code::Unavailable, message))
         }
         _ => Ok(instance),
     }
 }
 
-async fn undo(api: &Api, principal: &Arc<Principal>, made: &[Instance]) {
-    for Instance { id, .. } in made {
+async fn roll_back(api: &Api, principal: &Arc<Principal>, instances: &[Instance]) {
+    for Instance { id, .. } in instances {
         let request = DeleteInstanceRequest { instance: id.clone(), ..DeleteInstanceRequest::default() };
-        if let Err(status) = api.delete_instance(by(principal, request)).await {
+        if let Err(status) = api.delete_instance(request_as(principal, request)).await {
             tracing::warn!(
                 instance = id,
                 why = status.message(),

@@ -1,7 +1,7 @@
 //! Fetches daily signing keys from LightningSTOR, which owns the access keys and never reveals their secrets.
 //!
-//! What it tells is kept for that day, and counts for [`ASK_EVERY`]; then the next request asks again. So a key that was deleted lets nobody in
-//! for longer. While LightningSTOR does not answer, what it has said last goes on to count.
+//! A cached key is revalidated by the first request after [`REFRESH_INTERVAL`], which bounds how long a
+//! deleted key keeps working. While LightningSTOR is unavailable, cached keys remain valid for up to a day.
 
 use std::{
     collections::HashMap,
@@ -22,29 +22,29 @@ use tonic::{Code, Status, transport::Channel};
 use super::fault::{self, Fault};
 use crate::config::Ec2Config;
 
-const ASK_EVERY: Duration = Duration::from_secs(5);
-const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// Each takes some hundred bytes.
-const KNOWN_MAX: usize = 10_000;
+/// Each entry takes a few hundred bytes.
+const CACHE_ENTRIES_MAX: usize = 10_000;
 
-/// The owners of access keys. Clones share what is known.
+/// Resolves access keys to signing keys and principals. Clones share the cache.
 #[derive(Clone)]
 pub(super) struct SigningKeys(Arc<Inner>);
 
 struct Inner {
     storage: AccessKeysClient<Channel>,
-    /// Its URL.
+    /// The URL of LightningSTOR's control API.
     api: String,
     tls: ClientTls,
-    known: Mutex<HashMap<Place, Known>>,
-    ask_every: Duration,
+    cache: Mutex<HashMap<CacheKey, CacheEntry>>,
+    refresh_interval: Duration,
 }
 
-/// An access key, and what it signs.
-type Place = (String, Scope);
+/// An access key ID and a credential scope.
+type CacheKey = (String, Scope);
 
-/// Somebody who has an access key.
+/// A signing key and the principal that owns it.
 #[derive(Clone)]
 pub(super) struct SigningIdentity {
     pub(super) key: SigningKey,
@@ -52,97 +52,113 @@ pub(super) struct SigningIdentity {
 }
 
 #[derive(Clone)]
-struct Known {
-    signatory: SigningIdentity,
-    /// When LightningSTOR has said so.
-    said: Instant,
-    /// When it was asked the last time.
-    asked: Instant,
+struct CacheEntry {
+    identity: SigningIdentity,
+    /// When LightningSTOR last confirmed the key.
+    confirmed_at: Instant,
+    /// When the last lookup was attempted.
+    checked_at: Instant,
 }
 
 impl SigningKeys {
-    /// Asks nobody yet. Needs a tokio runtime.
+    /// Creates a client that connects lazily. Requires a tokio runtime.
     pub(super) fn new(config: &Ec2Config, context: &Context) -> Result<Self, ConfigError> {
         let tls = context.tls.as_ref().map(|tls| tls.client()).unwrap_or_default();
-        Self::asking(&config.storage_api, tls, ASK_EVERY)
+        Self::with_refresh_interval(&config.storage_api, tls, REFRESH_INTERVAL)
     }
 
-    fn asking(api: &str, tls: ClientTls, ask_every: Duration) -> Result<Self, ConfigError> {
-        let wrong = |error: ClientError| {
+    fn with_refresh_interval(
+        api: &str,
+        tls: ClientTls,
+        refresh_interval: Duration,
+    ) -> Result<Self, ConfigError> {
+        let invalid_url = |error: ClientError| {
             let found = format!("{api:?} ({})", chain(&error));
             ConfigError::invalid("ec2.storage_api", found, "the URL of LightningSTOR's control API")
         };
-        let endpoint = tls.endpoint(api).map_err(wrong)?;
-        let storage = AccessKeysClient::new(endpoint.timeout(ANSWER_WITHIN).connect_lazy());
-        Ok(Self(Arc::new(Inner { storage, api: api.to_owned(), tls, known: Mutex::default(), ask_every })))
+        let endpoint = tls.endpoint(api).map_err(invalid_url)?;
+        let storage = AccessKeysClient::new(endpoint.timeout(REQUEST_TIMEOUT).connect_lazy());
+        Ok(Self(Arc::new(Inner {
+            storage,
+            api: api.to_owned(),
+            tls,
+            cache: Mutex::default(),
+            refresh_interval,
+        })))
     }
 
-    /// Whose access key this is, and what its signatures are checked with.
+    /// Returns the access key's owner and the key that verifies its signatures.
     pub(super) async fn find(&self, access_key: &str, scope: &Scope) -> Result<SigningIdentity, Fault> {
-        let place = (access_key.to_owned(), scope.clone());
-        let known = self.known().get(&place).cloned();
-        if let Some(known) = known.as_ref().filter(|known| known.asked.elapsed() < self.0.ask_every) {
-            return Ok(known.signatory.clone());
+        let cache_key = (access_key.to_owned(), scope.clone());
+        let entry = self.lock_cache().get(&cache_key).cloned();
+        if let Some(entry) =
+            entry.as_ref().filter(|entry| entry.checked_at.elapsed() < self.0.refresh_interval)
+        {
+            return Ok(entry.identity.clone());
         }
         let now = Instant::now();
-        let said = self.ask(&place).await;
-        match (said, known) {
-            (Ok(signatory), _) => {
-                self.keep(place, Known { signatory: signatory.clone(), said: now, asked: now });
-                Ok(signatory)
+        let response = self.fetch(&cache_key).await;
+        match (response, entry) {
+            (Ok(identity), _) => {
+                self.insert(
+                    cache_key,
+                    CacheEntry { identity: identity.clone(), confirmed_at: now, checked_at: now },
+                );
+                Ok(identity)
             }
             (Err(status), _) if status.code() == Code::NotFound => {
-                self.known().remove(&place);
-                let words = format!("There is no access key {access_key}; see all: photon storage key list");
-                Err(Fault::new(fault::Code::AuthFailure, words))
+                self.lock_cache().remove(&cache_key);
+                let message =
+                    format!("There is no access key {access_key}; see all: photon storage key list");
+                Err(Fault::new(fault::Code::AuthFailure, message))
             }
-            (Err(status), Some(known)) if known.said.elapsed() < DAY => {
-                tracing::warn!(why = self.why(&status), "using cached access keys");
-                let signatory = known.signatory.clone();
-                self.keep(place, Known { asked: now, ..known });
-                Ok(signatory)
+            (Err(status), Some(entry)) if entry.confirmed_at.elapsed() < DAY => {
+                tracing::warn!(why = self.describe_failure(&status), "using cached access keys");
+                let identity = entry.identity.clone();
+                self.insert(cache_key, CacheEntry { checked_at: now, ..entry });
+                Ok(identity)
             }
             (Err(status), _) => {
-                let why = self.why(&status);
+                let why = self.describe_failure(&status);
                 tracing::warn!(why, "could not look up the owner of an access key");
-                let words = format!("LightningSTOR could not look up the access key: {why}");
-                Err(Fault::new(fault::Code::Unavailable, words))
+                let message = format!("LightningSTOR could not look up the access key: {why}");
+                Err(Fault::new(fault::Code::Unavailable, message))
             }
         }
     }
 
-    async fn ask(&self, (access_key, scope): &Place) -> Result<SigningIdentity, Status> {
+    async fn fetch(&self, (access_key, scope): &CacheKey) -> Result<SigningIdentity, Status> {
         let Scope { date, region, service } = scope.clone();
         let request = GetSigningKeyRequest { id: access_key.clone(), date, region, service };
-        let said = self.0.storage.clone().get_signing_key(request).await?.into_inner();
-        let GetSigningKeyResponse { signing_key, project, is_read_only } = said;
+        let response = self.0.storage.clone().get_signing_key(request).await?.into_inner();
+        let GetSigningKeyResponse { signing_key, project, is_read_only } = response;
         let key: &[u8; 32] =
-            signing_key[..].try_into().map_err(|_other| Status::internal("its key is invalid"))?;
+            signing_key[..].try_into().map_err(|_error| Status::internal("its key is invalid"))?;
         let role = if is_read_only { MemberRole::Viewer } else { MemberRole::Editor };
         let principal = Principal::Member { name: access_key.clone(), project, role };
         Ok(SigningIdentity { key: SigningKey::from_bytes(key), principal: Arc::new(principal) })
     }
 
-    fn keep(&self, place: Place, known: Known) {
-        let mut all = self.known();
-        if all.len() >= KNOWN_MAX {
-            all.retain(|_, known| known.said.elapsed() < DAY);
+    fn insert(&self, cache_key: CacheKey, entry: CacheEntry) {
+        let mut cache = self.lock_cache();
+        if cache.len() >= CACHE_ENTRIES_MAX {
+            cache.retain(|_, entry| entry.confirmed_at.elapsed() < DAY);
         }
-        if all.len() >= KNOWN_MAX {
-            all.clear();
+        if cache.len() >= CACHE_ENTRIES_MAX {
+            cache.clear();
         }
-        all.insert(place, known);
+        cache.insert(cache_key, entry);
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<Place, Known>> {
-        // Every change is whole.
-        self.0.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_cache(&self) -> MutexGuard<'_, HashMap<CacheKey, CacheEntry>> {
+        // A panic cannot leave the cache half updated.
+        self.0.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why LightningSTOR does not answer.
-    fn why(&self, status: &Status) -> String {
+    /// Describes a failed call to LightningSTOR.
+    fn describe_failure(&self, status: &Status) -> String {
         match status.source() {
-            // Nobody there has said this.
+            // A status with a source is a transport error, not a reply from the server.
             Some(_) => format!("{} ({})", self.0.tls.explain(status), self.0.api),
             None => status.message().to_owned(),
         }
@@ -152,46 +168,46 @@ impl SigningKeys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ec2::storage::Storage;
+    use crate::api::ec2::storage::FakeStorage;
 
     fn scope() -> Scope {
-        let [date, region, service] = ["20130524", "us-east-1", "ec2"].map(str::to_owned);
-        Scope { date, region, service }
+        Scope { date: "20130524".to_owned(), region: "us-east-1".to_owned(), service: "ec2".to_owned() }
     }
 
-    fn asking(storage: &Storage, ask_every: Duration) -> SigningKeys {
-        SigningKeys::asking(&storage.api, ClientTls::default(), ask_every).unwrap()
+    fn signing_keys(storage: &FakeStorage, refresh_interval: Duration) -> SigningKeys {
+        SigningKeys::with_refresh_interval(&storage.api, ClientTls::default(), refresh_interval).unwrap()
     }
 
     #[tokio::test]
-    async fn deleted_key_lets_nobody_in_after_the_next_question() {
-        let storage = Storage::start().await;
-        let (lazy, eager) = (asking(&storage, DAY), asking(&storage, Duration::ZERO));
-        for signatories in [&lazy, &eager] {
+    async fn deleted_key_is_rejected_after_refresh() {
+        let storage = FakeStorage::start().await;
+        let lazy = signing_keys(&storage, DAY);
+        let eager = signing_keys(&storage, Duration::ZERO);
+        for keys in [&lazy, &eager] {
             for _ in 0..2 {
-                let found = signatories.find("PKeve", &scope()).await.unwrap();
-                assert_eq!(found.principal.project(), Some("default"));
+                let identity = keys.find("PKeve", &scope()).await.unwrap();
+                assert_eq!(identity.principal.project(), Some("default"));
             }
         }
-        assert_eq!(storage.questions(), 3);
+        assert_eq!(storage.lookup_count(), 3);
         storage.delete("PKeve");
         assert!(lazy.find("PKeve", &scope()).await.is_ok());
         for _ in 0..2 {
-            let refused = eager.find("PKeve", &scope()).await.err().unwrap();
-            assert_eq!(refused.code, fault::Code::AuthFailure);
+            let fault = eager.find("PKeve", &scope()).await.err().unwrap();
+            assert_eq!(fault.code, fault::Code::AuthFailure);
         }
     }
 
     #[tokio::test]
-    async fn known_keys_go_on_to_count_while_nobody_answers() {
-        let storage = Storage::start().await;
-        let signatories = asking(&storage, Duration::ZERO);
-        signatories.find("PKeve", &scope()).await.unwrap();
-        storage.is_away(true);
-        assert!(signatories.find("PKeve", &scope()).await.is_ok());
-        let unknown = signatories.find("PKvic", &scope()).await.err().unwrap();
+    async fn cached_keys_stay_valid_during_outage() {
+        let storage = FakeStorage::start().await;
+        let keys = signing_keys(&storage, Duration::ZERO);
+        keys.find("PKeve", &scope()).await.unwrap();
+        storage.set_unavailable(true);
+        assert!(keys.find("PKeve", &scope()).await.is_ok());
+        let unknown = keys.find("PKvic", &scope()).await.err().unwrap();
         assert_eq!(unknown.code, fault::Code::Unavailable);
-        storage.is_away(false);
-        assert!(signatories.find("PKvic", &scope()).await.is_ok());
+        storage.set_unavailable(false);
+        assert!(keys.find("PKvic", &scope()).await.is_ok());
     }
 }

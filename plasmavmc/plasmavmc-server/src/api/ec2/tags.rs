@@ -1,4 +1,4 @@
-//! Tags of instances and volumes. Those of images are given when they are imported.
+//! EC2 tag actions for instances and volumes. An image's tags are set at import.
 
 use std::collections::HashMap;
 
@@ -18,145 +18,159 @@ use super::{
     xml::Xml,
 };
 
-/// So often, somebody else may be first who changes the same.
+/// Attempts at a tag update that conflicts with concurrent changes.
 const ATTEMPTS_MAX: usize = 10;
 
-/// By names.
-type Map = HashMap<String, String>;
+type TagMap = HashMap<String, String>;
 
-/// A tag, and whose it is: kind, id, name and value.
+/// A resource type, resource ID, tag key and tag value.
 type Tag = (&'static str, String, String, String);
 
-/// Tags, in the order of their names.
-pub(super) fn shown(tags: &Map) -> Vec<Xml> {
+/// Renders tags, sorted by key.
+pub(super) fn to_xml(tags: &TagMap) -> Vec<Xml> {
     let mut tags: Vec<_> = tags.iter().collect();
     tags.sort();
     tags.into_iter().map(|(key, value)| Xml::default().text("key", key).text("value", value)).collect()
 }
 
-/// The tags that something of this kind is created with.
-pub(super) fn specified(form: &mut Form, kind: &str) -> Result<Map, Fault> {
-    specified_for(form, [kind]).map(|[tags]| tags)
+/// Parses the `TagSpecification` of a request that creates one resource type.
+pub(super) fn parse_specification(form: &mut Form, kind: &str) -> Result<TagMap, Fault> {
+    parse_specifications(form, [kind]).map(|[tags]| tags)
 }
 
-/// The same for a request that creates several kinds.
-pub(super) fn specified_for<const N: usize>(form: &mut Form, kinds: [&str; N]) -> Result<[Map; N], Fault> {
-    let mut all = kinds.map(|_kind| Map::new());
+/// Parses the `TagSpecification` of a request that creates several resource types.
+pub(super) fn parse_specifications<const N: usize>(
+    form: &mut Form,
+    kinds: [&str; N],
+) -> Result<[TagMap; N], Fault> {
+    let mut tags_by_kind = kinds.map(|_kind| TagMap::new());
     for mut specification in form.list("TagSpecification")? {
-        let found = specification.text("ResourceType");
-        let Some((tags, _)) = all.iter_mut().zip(kinds).find(|(_, kind)| *kind == found) else {
-            return Err(specification.refused("ResourceType", &found, &kinds.join(", ")));
+        let resource_type = specification.text("ResourceType");
+        let Some((tags, _)) = tags_by_kind.iter_mut().zip(kinds).find(|(_, kind)| *kind == resource_type)
+        else {
+            return Err(specification.invalid_value("ResourceType", &resource_type, &kinds.join(", ")));
         };
-        for (key, value) in read(&mut specification)? {
+        for (key, value) in parse_tags(&mut specification)? {
             tags.insert(key, value.unwrap_or_default());
         }
-        specification.end()?;
+        specification.finish()?;
     }
-    Ok(all)
+    Ok(tags_by_kind)
 }
 
-/// Names, with their values if the client says any.
-fn read(form: &mut Form) -> Result<Vec<(String, Option<String>)>, Fault> {
+/// Parses the `Tag` list into keys and optional values.
+fn parse_tags(form: &mut Form) -> Result<Vec<(String, Option<String>)>, Fault> {
     let tag = |mut tag: Form| {
-        let (key, value) = (tag.needed("Key")?, tag.take("Value"));
-        tag.end().map(|()| (key, value))
+        let key = tag.required("Key")?;
+        let value = tag.take("Value");
+        tag.finish().map(|()| (key, value))
     };
     form.list("Tag")?.into_iter().map(tag).collect()
 }
 
 pub(super) async fn create(call: Call) -> Result<Xml, Fault> {
-    change(call, |tags, wanted| {
-        tags.extend(wanted.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())));
+    update_all(call, |tags, additions| {
+        tags.extend(additions.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())));
     })
     .await
 }
 
-/// Tags that are named with a value go only if they have that. Without any, all go.
+/// Deletes the listed tags, or all if none is listed. A tag listed with a value is deleted only if the value
+/// matches.
 pub(super) async fn delete(call: Call) -> Result<Xml, Fault> {
-    change(call, |tags, unwanted| {
-        let goes = |key: &String, value: &String| {
-            let is_it = |(other, said): &(String, Option<String>)| {
-                other == key && said.as_ref().is_none_or(|said| said == value)
+    update_all(call, |tags, removals| {
+        let should_remove = |key: &String, value: &String| {
+            let is_match = |(other_key, required_value): &(String, Option<String>)| {
+                other_key == key
+                    && required_value.as_ref().is_none_or(|required_value| required_value == value)
             };
-            unwanted.is_empty() || unwanted.iter().any(is_it)
+            removals.is_empty() || removals.iter().any(is_match)
         };
-        tags.retain(|key, value| !goes(key, value));
+        tags.retain(|key, value| !should_remove(key, value));
     })
     .await
 }
 
-/// Changes the tags of all that a request names.
-async fn change(
+/// Applies `change` to the tags of every resource in the request.
+async fn update_all(
     mut call: Call,
-    change: impl Fn(&mut Map, &[(String, Option<String>)]) + Send + Sync,
+    change: impl Fn(&mut TagMap, &[(String, Option<String>)]) + Send + Sync,
 ) -> Result<Xml, Fault> {
-    let (named, tags) = (call.form.texts("ResourceId")?, read(&mut call.form)?);
-    if named.is_empty() {
+    let resource_ids = call.form.string_list("ResourceId")?;
+    let tags = parse_tags(&mut call.form)?;
+    if resource_ids.is_empty() {
         return Err(call.form.missing("ResourceId"));
     }
-    call.begin(Action::Write)?;
-    for named in &named {
-        amend(&call, named, |own| change(own, &tags)).await?;
+    call.validate_and_authorize(Action::Write)?;
+    for resource_id in &resource_ids {
+        update_with_retry(&call, resource_id, |current| change(current, &tags)).await?;
     }
     Ok(Xml::default().text("return", true))
 }
 
-/// Changes the tags of one thing by what they are now, and begins anew if somebody was first.
-async fn amend(call: &Call, named: &str, change: impl Fn(&mut Map) + Send + Sync) -> Result<(), Fault> {
+/// Updates one resource's tags by read-modify-write, retrying on conflict.
+async fn update_with_retry(
+    call: &Call,
+    resource_id: &str,
+    change: impl Fn(&mut TagMap) + Send + Sync,
+) -> Result<(), Fault> {
     for _ in 0..ATTEMPTS_MAX {
-        let changed = match named.split_once('-') {
-            Some((ids::INSTANCE, _)) => of_instance(call, named, &change).await,
-            Some((ids::VOLUME, _)) => of_volume(call, named, &change).await,
+        let result = match resource_id.split_once('-') {
+            Some((ids::INSTANCE, _)) => update_instance_tags(call, resource_id, &change).await,
+            Some((ids::VOLUME, _)) => update_volume_tags(call, resource_id, &change).await,
             _ => {
-                let words = format!("{named:?} cannot be tagged; instances and volumes can, by their ids");
-                return Err(Fault::new(Code::UnsupportedOperation, words));
+                let message =
+                    format!("{resource_id:?} cannot be tagged; instances and volumes can, by their ids");
+                return Err(Fault::new(Code::UnsupportedOperation, message));
             }
         };
-        match changed {
+        match result {
             Err(status) if status.code() == tonic::Code::Aborted => {}
-            changed => return Ok(changed?),
+            result => return Ok(result?),
         }
     }
     Err(Fault::new(Code::Unavailable, "Too many concurrent changes to the same resource; try again"))
 }
 
-async fn of_instance(
+async fn update_instance_tags(
     call: &Call,
-    named: &str,
-    change: &(impl Fn(&mut Map) + Send + Sync),
+    resource_id: &str,
+    change: &(impl Fn(&mut TagMap) + Send + Sync),
 ) -> Result<(), tonic::Status> {
-    let instance = ids::named(ids::INSTANCE, named);
+    let instance = ids::from_ec2(ids::INSTANCE, resource_id);
     let request = GetInstanceRequest { instance: instance.clone(), ..GetInstanceRequest::default() };
-    let mut found = call.api().get_instance(call.request(request)).await?.into_inner();
-    change(&mut found.tags);
-    let (expected_version, tags) = (found.version, Some(Tags { tags: found.tags }));
+    let mut current = call.api().get_instance(call.request(request)).await?.into_inner();
+    change(&mut current.tags);
+    let expected_version = current.version;
+    let tags = Some(Tags { tags: current.tags });
     let request = UpdateInstanceRequest { instance, expected_version, tags, ..Default::default() };
     call.api().update_instance(call.request(request)).await.map(drop)
 }
 
-async fn of_volume(
+async fn update_volume_tags(
     call: &Call,
-    named: &str,
-    change: &(impl Fn(&mut Map) + Send + Sync),
+    resource_id: &str,
+    change: &(impl Fn(&mut TagMap) + Send + Sync),
 ) -> Result<(), tonic::Status> {
-    let volume = ids::named(ids::VOLUME, named);
+    let volume = ids::from_ec2(ids::VOLUME, resource_id);
     let request = GetVolumeRequest { volume: volume.clone(), ..GetVolumeRequest::default() };
-    let mut found = call.api().get_volume(call.request(request)).await?.into_inner();
-    change(&mut found.tags);
-    let (expected_version, tags) = (found.version, Some(Tags { tags: found.tags }));
+    let mut current = call.api().get_volume(call.request(request)).await?.into_inner();
+    change(&mut current.tags);
+    let expected_version = current.version;
+    let tags = Some(Tags { tags: current.tags });
     let request = UpdateVolumeRequest { volume, expected_version, tags, ..Default::default() };
     call.api().update_volume(call.request(request)).await.map(drop)
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let filters = Filters::read(&mut call.form)?;
-    // They are few, and all on one page.
+    let filters = Filters::parse(&mut call.form)?;
+    // Pagination is ignored, because all tags fit on one page.
     call.form.text("MaxResults");
     call.form.text("NextToken");
-    call.begin(Action::Read)?;
-    let mut all = of(&InstanceView::all(&call).await?);
-    all.extend(of(&Volume::all(&call).await?));
-    all.extend(of(&Image::all(&call).await?));
+    call.validate_and_authorize(Action::Read)?;
+    let mut all_tags = collect_tags(&InstanceView::list_all(&call).await?);
+    all_tags.extend(collect_tags(&Volume::list_all(&call).await?));
+    all_tags.extend(collect_tags(&Image::list_all(&call).await?));
     let values = |(kind, id, key, value): &Tag, filter: &str| {
         Some(vec![match filter {
             "resource-type" => (*kind).to_owned(),
@@ -168,23 +182,22 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
             _ => return None,
         }])
     };
-    let mut found = filters.keep(all, &Tag::default(), values)?;
-    found.sort();
-    let tags = found.into_iter().map(|(kind, id, key, value)| {
-        let whose = Xml::default().text("resourceId", id).text("resourceType", kind);
-        whose.text("key", key).text("value", value)
+    let mut matching = filters.apply(all_tags, &Tag::default(), values)?;
+    matching.sort();
+    let tags = matching.into_iter().map(|(kind, id, key, value)| {
+        let resource = Xml::default().text("resourceId", id).text("resourceType", kind);
+        resource.text("key", key).text("value", value)
     });
     Ok(Xml::default().list("tagSet", tags))
 }
 
-/// All tags of all things of a kind.
-fn of<R: Resource>(all: &[R]) -> Vec<Tag> {
+fn collect_tags<R: Resource>(resources: &[R]) -> Vec<Tag> {
     let tags = |item: &R| {
         let tags = item.tags().into_iter().flatten();
         let tag = |(key, value): (&String, &String)| {
-            (R::KIND, ids::shown(R::ID, item.id()), key.clone(), value.clone())
+            (R::KIND, ids::to_ec2(R::ID_PREFIX, item.id()), key.clone(), value.clone())
         };
         tags.map(tag).collect::<Vec<_>>()
     };
-    all.iter().flat_map(tags).collect()
+    resources.iter().flat_map(tags).collect()
 }

@@ -1,7 +1,8 @@
-//! Instances that were terminated. In EC2 they are still described for an hour, and clients that wait for their end wait until they are.
+//! Recently terminated instances. EC2 describes them for an hour, and clients wait for the `terminated`
+//! state.
 //!
-//! Here nothing is left of them, not even a record. But each process follows the records of all instances, and remembers for an hour those that
-//! it has seen go. So what it says of them is true, whichever process has deleted them; after a restart, it says nothing.
+//! The store keeps no record of a deleted instance, so each process watches all instance records and
+//! remembers deletions for an hour. This covers deletions by any process, but the history is lost on restart.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,127 +22,132 @@ use crate::metadata::{
     records::{FirstBootRecord, InstanceRecord},
 };
 
-const TOLD_FOR: Duration = Duration::from_secs(3_600);
-/// Some kilobytes each.
-const KNOWN_MAX: usize = 10_000;
+const RETENTION: Duration = Duration::from_secs(3_600);
+/// Each entry takes a few kilobytes.
+const ENTRIES_MAX: usize = 10_000;
 
-/// What is known of them. Clones share it.
+/// The history of terminated instances, shared between clones.
 #[derive(Clone, Default)]
-pub(super) struct Terminated(Arc<Mutex<Known>>);
+pub(super) struct Terminated(Arc<Mutex<History>>);
 
 #[derive(Default)]
-struct Known {
-    /// Those that are being deleted, or were.
-    going: BTreeMap<Uuid, Going>,
-    /// All that there are, as far as a list has got that is not complete.
+struct History {
+    /// Instances that are being deleted or have been deleted.
+    entries: BTreeMap<Uuid, Tombstone>,
+    /// The instances seen so far in the listing in progress.
     listed: BTreeSet<Uuid>,
 }
 
-struct Going {
+struct Tombstone {
     project: String,
     record: Arc<InstanceRecord>,
-    gone: Option<Instant>,
+    deleted_at: Option<Instant>,
 }
 
 impl Terminated {
     /// Follows the records of instances for as long as it is polled.
     pub(super) async fn follow(self, store: ServiceStore) {
-        let mut follow = Follow::new(Arc::new(store), keys::all(Kind::Instance, None));
+        let mut follow = Follow::new(Arc::new(store), keys::collection_prefix(Kind::Instance, None));
         loop {
             let update = follow.next().await;
-            self.known().take(update, Instant::now());
+            self.lock_history().apply(update, Instant::now());
         }
     }
 
-    /// Instances of a project that are gone, or are about to be: those that are still there are known better elsewhere.
-    pub(super) fn of(&self, project: &str) -> Vec<(Uuid, Arc<InstanceRecord>)> {
-        self.known().of(project, Instant::now())
+    /// Returns a project's deleted and deleting instances. Callers should prefer the live record if one still
+    /// exists.
+    pub(super) fn in_project(&self, project: &str) -> Vec<(Uuid, Arc<InstanceRecord>)> {
+        self.lock_history().in_project(project, Instant::now())
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        // Every change is whole.
+    fn lock_history(&self) -> MutexGuard<'_, History> {
+        // A panic cannot leave the history half updated.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
-    fn of(&self, project: &str, now: Instant) -> Vec<(Uuid, Arc<InstanceRecord>)> {
-        let is_told = |going: &Going| going.gone.is_none_or(|gone| now.duration_since(gone) < TOLD_FOR);
-        let own = self.going.iter().filter(|(_, going)| going.project == project && is_told(going));
-        own.map(|(id, going)| (*id, Arc::clone(&going.record))).collect()
+impl History {
+    fn in_project(&self, project: &str, now: Instant) -> Vec<(Uuid, Arc<InstanceRecord>)> {
+        let is_retained = |entry: &Tombstone| {
+            entry.deleted_at.is_none_or(|deleted_at| now.duration_since(deleted_at) < RETENTION)
+        };
+        let entries = self.entries.iter().filter(|(_, entry)| entry.project == project && is_retained(entry));
+        entries.map(|(id, entry)| (*id, Arc::clone(&entry.record))).collect()
     }
 
-    fn take(&mut self, update: Update, now: Instant) {
+    fn apply(&mut self, update: Update, now: Instant) {
         match update {
             Update::Page(Page { records, next, .. }) => {
-                for found in &records {
-                    self.listed.extend(keys::id_of(&found.key));
-                    self.see(&found.key, &found.value);
+                for record in &records {
+                    self.listed.extend(keys::id_of(&record.key));
+                    self.observe(&record.key, &record.value);
                 }
                 if next.is_none() {
-                    let there = mem::take(&mut self.listed);
-                    let gone = |(id, _): &(&Uuid, &mut Going)| !there.contains(*id);
-                    self.going.iter_mut().filter(gone).for_each(|(_, going)| going.end(now));
+                    let existing = mem::take(&mut self.listed);
+                    let is_missing = |(id, _): &(&Uuid, &mut Tombstone)| !existing.contains(*id);
+                    self.entries.iter_mut().filter(is_missing).for_each(|(_, entry)| entry.mark_deleted(now));
                 }
             }
             Update::Revision(Revision { events, .. }) => {
                 for Event { key, value, .. } in &events {
                     match value {
-                        Some(value) => self.see(key, value),
+                        Some(value) => self.observe(key, value),
                         None => {
-                            if let Some(going) = keys::id_of(key).and_then(|id| self.going.get_mut(&id)) {
-                                going.end(now);
+                            if let Some(entry) = keys::id_of(key).and_then(|id| self.entries.get_mut(&id)) {
+                                entry.mark_deleted(now);
                             }
                         }
                     }
                 }
             }
-            Update::Lost(_why) => self.listed.clear(),
+            Update::Lost(_reason) => self.listed.clear(),
         }
-        self.forget(now);
+        self.evict(now);
     }
 
     /// Remembers an instance that is being deleted.
-    fn see(&mut self, key: &str, value: &Bytes) {
+    fn observe(&mut self, key: &str, value: &Bytes) {
         let record = match decode::<InstanceRecord>(key, value) {
             Ok(record) if record.is_going => record,
-            Ok(_stays) => return,
+            Ok(_live) => return,
             Err(error) => {
-                // A newer program has written it.
+                // The record was written by a newer version.
                 tracing::debug!(error = %chain(&error), "an instance is passed over");
                 return;
             }
         };
         if let Some(id) = keys::id_of(key) {
             let project = keys::project_of(key).to_owned();
-            // It may be by far the most of it, and have secrets.
+            // User data can be large and may contain secrets.
             let first_boot = FirstBootRecord { user_data: String::new(), ..record.first_boot };
             let record = InstanceRecord { first_boot, ..record };
-            self.going.insert(id, Going { project, record: Arc::new(record), gone: None });
+            self.entries.insert(id, Tombstone { project, record: Arc::new(record), deleted_at: None });
         }
     }
 
-    fn forget(&mut self, now: Instant) {
-        self.going.retain(|_, going| going.gone.is_none_or(|gone| now.duration_since(gone) < TOLD_FOR));
-        while self.going.len() > KNOWN_MAX
+    fn evict(&mut self, now: Instant) {
+        self.entries.retain(|_, entry| {
+            entry.deleted_at.is_none_or(|deleted_at| now.duration_since(deleted_at) < RETENTION)
+        });
+        while self.entries.len() > ENTRIES_MAX
             && let Some(id) = self.oldest_of_largest_project()
         {
-            self.going.remove(&id);
+            self.entries.remove(&id);
         }
     }
 
     fn oldest_of_largest_project(&self) -> Option<Uuid> {
         let mut projects = BTreeMap::<&str, (usize, Uuid)>::new();
-        for (id, going) in &self.going {
-            projects.entry(&going.project).or_insert((0, *id)).0 += 1;
+        for (id, entry) in &self.entries {
+            projects.entry(&entry.project).or_insert((0, *id)).0 += 1;
         }
         projects.into_values().max().map(|(_, oldest)| oldest)
     }
 }
 
-impl Going {
-    fn end(&mut self, now: Instant) {
-        self.gone = self.gone.or(Some(now));
+impl Tombstone {
+    fn mark_deleted(&mut self, now: Instant) {
+        self.deleted_at = self.deleted_at.or(Some(now));
     }
 }
 
@@ -153,11 +159,11 @@ mod tests {
     use super::*;
     use crate::spec;
 
-    fn value(is_going: bool) -> Bytes {
+    fn value(is_deleting: bool) -> Bytes {
         let request =
             CreateInstanceRequest { user_data: b"secret".to_vec(), ..CreateInstanceRequest::default() };
         let record = spec::new_instance(&request, None).unwrap();
-        encode(&InstanceRecord { is_going, ..record }).unwrap()
+        encode(&InstanceRecord { is_going: is_deleting, ..record }).unwrap()
     }
 
     fn event(id: u128, value: Option<Bytes>) -> Update {
@@ -175,35 +181,36 @@ mod tests {
         Update::Page(Page { records: ids.iter().map(record).collect(), ..Page::default() })
     }
 
-    fn told(known: &Known, project: &str, now: Instant) -> Vec<u128> {
-        known.of(project, now).into_iter().map(|(id, _)| id.as_u128()).collect()
+    fn terminated_ids(history: &History, project: &str, now: Instant) -> Vec<u128> {
+        history.in_project(project, now).into_iter().map(|(id, _)| id.as_u128()).collect()
     }
 
     #[test]
-    fn instance_is_remembered_for_an_hour_after_its_end() {
-        let (mut known, start) = (Known::default(), Instant::now());
-        known.take(list(&[1, 2, 3]), start);
+    fn terminated_instance_is_retained_for_an_hour() {
+        let mut history = History::default();
+        let start = Instant::now();
+        history.apply(list(&[1, 2, 3]), start);
         for id in [1, 2] {
-            known.take(event(id, Some(value(true))), start);
+            history.apply(event(id, Some(value(true))), start);
         }
-        known.take(event(1, None), start);
-        // Nobody has seen it go.
-        known.take(Update::Lost(Lost::Ended), start);
-        known.take(list(&[3]), start + TOLD_FOR / 2);
-        assert_eq!(told(&known, "shop", start), [1, 2]);
-        assert!(told(&known, "lab", start).is_empty());
-        assert!(known.going.values().all(|going| going.record.first_boot.user_data.is_empty()));
-        assert_eq!(told(&known, "shop", start + TOLD_FOR), [2]);
-        known.take(event(3, None), start + TOLD_FOR * 2);
-        assert!(known.going.is_empty());
+        history.apply(event(1, None), start);
+        // Instance 2 is deleted while the watch is disconnected.
+        history.apply(Update::Lost(Lost::Ended), start);
+        history.apply(list(&[3]), start + RETENTION / 2);
+        assert_eq!(terminated_ids(&history, "shop", start), [1, 2]);
+        assert!(terminated_ids(&history, "lab", start).is_empty());
+        assert!(history.entries.values().all(|entry| entry.record.first_boot.user_data.is_empty()));
+        assert_eq!(terminated_ids(&history, "shop", start + RETENTION), [2]);
+        history.apply(event(3, None), start + RETENTION * 2);
+        assert!(history.entries.is_empty());
     }
 
     #[test]
     fn eviction_spares_smaller_projects() {
-        let mut known = Known::default();
+        let mut history = History::default();
         for (project, id) in [("shop", 1), ("lab", 2), ("lab", 3)] {
-            known.see(&keys::object(Kind::Instance, project, Uuid::from_u128(id)), &value(true));
+            history.observe(&keys::object(Kind::Instance, project, Uuid::from_u128(id)), &value(true));
         }
-        assert_eq!(known.oldest_of_largest_project(), Some(Uuid::from_u128(2)));
+        assert_eq!(history.oldest_of_largest_project(), Some(Uuid::from_u128(2)));
     }
 }

@@ -10,7 +10,7 @@ use super::{
     xml::Xml,
 };
 
-/// AWS's names, with processors and MiB of memory.
+/// AWS type names with their vCPUs and memory in MiB.
 const TYPES: [(&str, u32, u32); 22] = [
     ("t2.nano", 1, 512),
     ("t2.micro", 1, 1_024),
@@ -35,37 +35,38 @@ const TYPES: [(&str, u32, u32); 22] = [
     ("r5.2xlarge", 8, 65_536),
     ("r5.4xlarge", 16, 131_072),
 ];
-/// Other sizes say what they are, such as `photon.3x1536`.
-const OWN: &str = "photon.";
+/// The prefix for other sizes, such as `photon.3x1536`.
+const CUSTOM_PREFIX: &str = "photon.";
 
-/// A type with its processors and MiB of memory.
+/// A type name with its vCPUs and memory in MiB.
 type Size = (String, u32, u32);
 
-/// What an instance of this size is called.
+/// Returns the name of the instance type with this size.
 pub(super) fn name(cpus: u32, memory_mib: u32) -> String {
-    let known = TYPES.iter().find(|(_, own_cpus, own_mib)| (*own_cpus, *own_mib) == (cpus, memory_mib));
-    known.map_or_else(|| format!("{OWN}{cpus}x{memory_mib}"), |(name, ..)| (*name).to_owned())
+    let standard =
+        TYPES.iter().find(|(_, type_cpus, type_mib)| (*type_cpus, *type_mib) == (cpus, memory_mib));
+    standard.map_or_else(|| format!("{CUSTOM_PREFIX}{cpus}x{memory_mib}"), |(name, ..)| (*name).to_owned())
 }
 
-/// Processors and MiB of memory.
+/// Returns an instance type's vCPUs and memory in MiB.
 pub(super) fn size(name: &str) -> Result<(u32, u32), Fault> {
-    let own = || {
-        let (cpus, memory_mib) = name.strip_prefix(OWN)?.split_once('x')?;
+    let custom = || {
+        let (cpus, memory_mib) = name.strip_prefix(CUSTOM_PREFIX)?.split_once('x')?;
         Some((cpus.parse().ok()?, memory_mib.parse().ok()?))
     };
-    let known = TYPES.iter().find(|(known, ..)| *known == name).map(|(_, cpus, mib)| (*cpus, *mib));
-    known.or_else(own).ok_or_else(|| {
-        let words = format!(
-            "There is no instance type {name:?}; there are {}, and others are written as {OWN}<processors>x<MiB of memory>",
+    let standard = TYPES.iter().find(|(standard, ..)| *standard == name).map(|(_, cpus, mib)| (*cpus, *mib));
+    standard.or_else(custom).ok_or_else(|| {
+        let message = format!(
+            "There is no instance type {name:?}; there are {}, and others are written as {CUSTOM_PREFIX}<processors>x<MiB of memory>",
             TYPES.map(|(name, ..)| name).join(", ")
         );
-        Fault::new(Code::NoInstanceType, words)
+        Fault::new(Code::NoInstanceType, message)
     })
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let (sizes, filters) = asked(&mut call.form)?;
-    call.begin(Action::Read)?;
+    let (sizes, filters) = parse_describe(&mut call.form)?;
+    call.validate_and_authorize(Action::Read)?;
     let values = |(name, cpus, mib): &Size, filter: &str| {
         Some(match filter {
             "instance-type" => vec![name.clone()],
@@ -76,36 +77,36 @@ pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
             _ => return None,
         })
     };
-    let types = filters.keep(sizes, &Size::default(), values)?;
-    Ok(Xml::default().list("instanceTypeSet", types.into_iter().map(shown)))
+    let types = filters.apply(sizes, &Size::default(), values)?;
+    Ok(Xml::default().list("instanceTypeSet", types.into_iter().map(type_xml)))
 }
 
-/// Types that a request names, or else all that have a name of their own.
-fn asked(form: &mut Form) -> Result<(Vec<Size>, Filters), Fault> {
-    let mut named = form.texts("InstanceType")?;
-    let filters = Filters::read(form)?;
-    // There are few enough for one page.
+/// Returns the requested types, which default to all standard ones, and the filters.
+fn parse_describe(form: &mut Form) -> Result<(Vec<Size>, Filters), Fault> {
+    let mut names = form.string_list("InstanceType")?;
+    let filters = Filters::parse(form)?;
+    // Pagination is ignored, because all types fit on one page.
     form.text("MaxResults");
     form.text("NextToken");
-    if named.is_empty() {
-        named = TYPES.map(|(name, ..)| name.to_owned()).to_vec();
+    if names.is_empty() {
+        names = TYPES.map(|(name, ..)| name.to_owned()).to_vec();
     }
-    let sized = |name: String| size(&name).map(|(cpus, mib)| (name, cpus, mib));
-    Ok((named.into_iter().map(sized).collect::<Result<_, _>>()?, filters))
+    let with_size = |name: String| size(&name).map(|(cpus, mib)| (name, cpus, mib));
+    Ok((names.into_iter().map(with_size).collect::<Result<_, _>>()?, filters))
 }
 
-fn shown((name, cpus, memory_mib): Size) -> Xml {
+fn type_xml((name, cpus, memory_mib): Size) -> Xml {
     let processors = Xml::default().text("defaultVCpus", cpus).text("defaultCores", cpus);
     Xml::default()
         .text("instanceType", name)
         .text("currentGeneration", true)
         .text("bareMetal", false)
-        .texts("supportedUsageClasses", ["on-demand"])
-        .texts("supportedRootDeviceTypes", ["ebs"])
-        .texts("supportedVirtualizationTypes", ["hvm"])
-        .part("processorInfo", Xml::default().texts("supportedArchitectures", ["x86_64"]))
-        .part("vCpuInfo", processors.text("defaultThreadsPerCore", 1))
-        .part("memoryInfo", Xml::default().text("sizeInMiB", memory_mib))
+        .text_list("supportedUsageClasses", ["on-demand"])
+        .text_list("supportedRootDeviceTypes", ["ebs"])
+        .text_list("supportedVirtualizationTypes", ["hvm"])
+        .element("processorInfo", Xml::default().text_list("supportedArchitectures", ["x86_64"]))
+        .element("vCpuInfo", processors.text("defaultThreadsPerCore", 1))
+        .element("memoryInfo", Xml::default().text("sizeInMiB", memory_mib))
         .text("instanceStorageSupported", false)
 }
 
@@ -114,14 +115,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_name_leads_back_to_itself() {
-        for (known, cpus, memory_mib) in TYPES {
-            assert_eq!(size(known).unwrap(), (cpus, memory_mib));
-            assert_eq!(name(cpus, memory_mib), known);
+    fn type_names_round_trip() {
+        for (standard, cpus, memory_mib) in TYPES {
+            assert_eq!(size(standard).unwrap(), (cpus, memory_mib));
+            assert_eq!(name(cpus, memory_mib), standard);
         }
         assert_eq!((name(3, 1_536).as_str(), size("photon.3x1536").unwrap()), ("photon.3x1536", (3, 1_536)));
-        for wrong in ["", "t9.huge", "photon.3", "photon.x", "photon.3x-1"] {
-            assert_eq!(size(wrong).unwrap_err().code, Code::NoInstanceType, "{wrong}");
+        for invalid in ["", "t9.huge", "photon.3", "photon.x", "photon.3x-1"] {
+            assert_eq!(size(invalid).unwrap_err().code, Code::NoInstanceType, "{invalid}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Volumes. They are not in a zone before an instance has them, and then at its machine.
+//! EC2 volume actions. A volume has no location until it is attached, and then lives on the instance's node.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -18,33 +18,34 @@ use super::{
     ids,
     instance_view::InstanceView,
     instances::device,
-    lists::{Resource, Selection, Single, if_there, those},
+    lists::{GetById, Resource, Selection, fetch_by_ids, none_if_not_found},
     tags,
     xml::Xml,
     zones::Zones,
 };
 use crate::hardware::UEFI_VARIABLES_BYTES;
 
-/// A guest that does not let go of a disk keeps its client waiting for so long.
-const WAITED_AT_MOST: Duration = Duration::from_secs(5);
-/// What volumes are called by the tokens that clients have sent with their requests, and of how many digits.
-const OF_TOKEN: &str = "ec2-";
+/// How long `DetachVolume` waits for the guest to release the disk.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The prefix of volume names derived from client tokens.
+const TOKEN_NAME_PREFIX: &str = "ec2-";
+/// The number of hex digits of the token's hash in such a name.
 const DIGITS: usize = 16;
 
-/// So many GiB. What is too much stays too much.
-pub(super) fn bytes(gib: u64) -> u64 {
+/// Converts GiB to bytes. Saturates, so that an oversized value is still rejected.
+pub(super) fn gib_to_bytes(gib: u64) -> u64 {
     gib.saturating_mul(1 << 30)
 }
 
-/// As many GiB as hold all of it.
-pub(super) fn gib(bytes: u64) -> u64 {
+/// Converts bytes to GiB, rounding up.
+pub(super) fn bytes_to_gib(bytes: u64) -> u64 {
     bytes.div_ceil(1 << 30)
 }
 
 impl Resource for Volume {
-    const ID: &'static str = ids::VOLUME;
+    const ID_PREFIX: &'static str = ids::VOLUME;
     const KIND: &'static str = "volume";
-    const MISSING: Code = Code::NoVolume;
+    const NOT_FOUND: Code = Code::NoVolume;
 
     fn id(&self) -> &str {
         &self.id
@@ -58,34 +59,35 @@ impl Resource for Volume {
         Some(&self.tags)
     }
 
-    fn values(&self, filter: &str) -> Option<Vec<String>> {
+    fn filter_values(&self, filter: &str) -> Option<Vec<String>> {
         Some(vec![match filter {
-            "volume-id" => ids::shown(ids::VOLUME, &self.id),
-            "size" => gib(self.size_bytes).to_string(),
+            "volume-id" => ids::to_ec2(ids::VOLUME, &self.id),
+            "size" => bytes_to_gib(self.size_bytes).to_string(),
             "status" => status(self).to_owned(),
-            "attachment.instance-id" => ids::shown(ids::INSTANCE, &self.instance_id),
+            "attachment.instance-id" => ids::to_ec2(ids::INSTANCE, &self.instance_id),
             _ => return None,
         }])
     }
 
-    async fn all(call: &Call) -> Result<Vec<Self>, Fault> {
-        let (mut all, mut page_token) = (Vec::new(), String::new());
+    async fn list_all(call: &Call) -> Result<Vec<Self>, Fault> {
+        let mut volumes = Vec::new();
+        let mut page_token = String::new();
         loop {
             let request = ListVolumesRequest { page_token, ..ListVolumesRequest::default() };
             let page = call.api().list_volumes(call.request(request)).await?.into_inner();
-            all.extend(page.volumes);
+            volumes.extend(page.volumes);
             page_token = page.next_page_token;
             if page_token.is_empty() {
-                return Ok(all);
+                return Ok(volumes);
             }
         }
     }
 }
 
-impl Single for Volume {
-    async fn one(call: &Call, volume: String) -> Result<Option<Self>, Fault> {
+impl GetById for Volume {
+    async fn get_by_id(call: &Call, volume: String) -> Result<Option<Self>, Fault> {
         let request = GetVolumeRequest { volume, ..GetVolumeRequest::default() };
-        if_there(call.api().get_volume(call.request(request)).await)
+        none_if_not_found(call.api().get_volume(call.request(request)).await)
     }
 }
 
@@ -94,162 +96,167 @@ fn status(volume: &Volume) -> &'static str {
 }
 
 pub(super) async fn describe(mut call: Call) -> Result<Xml, Fault> {
-    let mut wanted = Selection::read(&mut call.form, "VolumeId")?;
-    let devices = wanted.take_filter("attachment.device");
-    call.begin(Action::Read)?;
-    let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
-    let owners = found.iter().map(|volume| volume.instance_id.clone()).filter(|id| !id.is_empty());
-    let instances: Vec<InstanceView> = those(&call, owners.collect()).await?;
-    let zones = Zones::read(&call).await?;
+    let mut selection = Selection::parse(&mut call.form, "VolumeId")?;
+    let devices = selection.take_filter("attachment.device");
+    call.validate_and_authorize(Action::Read)?;
+    let candidates = selection.candidates::<Volume>(&call).await?;
+    let (page, next_token) = selection.of(candidates)?;
+    let owners = page.iter().map(|volume| volume.instance_id.clone()).filter(|id| !id.is_empty());
+    let instances: Vec<InstanceView> = fetch_by_ids(&call, owners.collect()).await?;
+    let zones = Zones::load(&call).await?;
     let has_device = |volume: &&Volume| {
-        let mut disks = instances.iter().flat_map(|known| known.instance.volumes.iter().enumerate());
+        let mut disks = instances.iter().flat_map(|view| view.instance.volumes.iter().enumerate());
         let name =
             disks.find(|(_, disk)| disk.volume_id == volume.id).map(|(index, disk)| device(index, disk));
-        // One that is being detached has none any more, and its client still waits for it.
-        devices.as_ref().is_none_or(|wanted| {
-            !volume.instance_id.is_empty() && name.is_none_or(|name| wanted.contains(&name))
+        // A detaching volume has no device name, but must still match because the client is polling it.
+        devices.as_ref().is_none_or(|device_names| {
+            !volume.instance_id.is_empty() && name.is_none_or(|name| device_names.contains(&name))
         })
     };
-    let volumes = found.iter().filter(has_device).map(|volume| {
-        let owner = instances.iter().find(|known| known.instance.id == volume.instance_id);
-        shown(volume, &zones).list("attachmentSet", owner.map(|owner| attachment(volume, owner)))
+    let volumes = page.iter().filter(has_device).map(|volume| {
+        let owner = instances.iter().find(|view| view.instance.id == volume.instance_id);
+        volume_xml(volume, &zones).list("attachmentSet", owner.map(|owner| attachment(volume, owner)))
     });
-    Ok(Xml::default().list("volumeSet", volumes).said("nextToken", &next))
+    Ok(Xml::default().list("volumeSet", volumes).optional_text("nextToken", &next_token))
 }
 
-fn shown(volume: &Volume, zones: &Zones) -> Xml {
+fn volume_xml(volume: &Volume, zones: &Zones) -> Xml {
     Xml::default()
-        .text("volumeId", ids::shown(ids::VOLUME, &volume.id))
-        .text("size", gib(volume.size_bytes))
+        .text("volumeId", ids::to_ec2(ids::VOLUME, &volume.id))
+        .text("size", bytes_to_gib(volume.size_bytes))
         .text("snapshotId", "")
-        .said(
+        .optional_text(
             "availabilityZone",
-            if volume.zone.is_empty() { zones.of(&volume.machine) } else { &volume.zone },
+            if volume.zone.is_empty() { zones.zone_of(&volume.machine) } else { &volume.zone },
         )
         .text("status", status(volume))
-        .text("createTime", ids::time(volume.created_unix_ms))
+        .text("createTime", ids::timestamp(volume.created_unix_ms))
         .text("volumeType", if volume.volume_type.is_empty() { "standard" } else { &volume.volume_type })
         .text("encrypted", false)
         .text("multiAttachEnabled", false)
-        .list("tagSet", tags::shown(&volume.tags))
+        .list("tagSet", tags::to_xml(&volume.tags))
 }
 
-/// What a volume is to its instance.
+/// Renders a volume's attachment to its instance.
 fn attachment(volume: &Volume, owner: &InstanceView) -> Xml {
     let mut disks = owner.instance.volumes.iter().enumerate();
     let Some((index, disk)) = disks.find(|(_, disk)| disk.volume_id == volume.id) else {
-        return attached(
-            volume,
-            &owner.instance.id,
-            ("", if volume.size_bytes == UEFI_VARIABLES_BYTES { "attached" } else { "detaching" }),
-        );
+        let status = if volume.size_bytes == UEFI_VARIABLES_BYTES { "attached" } else { "detaching" };
+        return attachment_xml(volume, &owner.instance.id, ("", status));
     };
     let device = device(index, disk);
-    let attached = attached(volume, &owner.instance.id, (device.as_str(), owner.attachment()));
-    attached.text("deleteOnTermination", disk.ends_with_instance)
+    let xml = attachment_xml(volume, &owner.instance.id, (device.as_str(), owner.attachment_status()));
+    xml.text("deleteOnTermination", disk.ends_with_instance)
 }
 
-fn attached(volume: &Volume, instance: &str, (device, status): (&str, &str)) -> Xml {
+fn attachment_xml(volume: &Volume, instance: &str, (device, status): (&str, &str)) -> Xml {
     Xml::default()
-        .text("volumeId", ids::shown(ids::VOLUME, &volume.id))
-        .text("instanceId", ids::shown(ids::INSTANCE, instance))
-        .said("device", device)
+        .text("volumeId", ids::to_ec2(ids::VOLUME, &volume.id))
+        .text("instanceId", ids::to_ec2(ids::INSTANCE, instance))
+        .optional_text("device", device)
         .text("status", status)
 }
 
 pub(super) async fn create(mut call: Call) -> Result<Xml, Fault> {
     let form = &mut call.form;
-    let (zone, token) = (form.text("AvailabilityZone"), form.text("ClientToken"));
+    let zone = form.text("AvailabilityZone");
+    let token = form.text("ClientToken");
     let size = form.number("Size")?.ok_or_else(|| form.missing("Size"))?;
     let volume_type = form.text("VolumeType");
-    let tags = tags::specified(form, "volume")?;
-    call.begin(Action::Write)?;
-    let zones = Zones::read(&call).await?;
-    zones.named(&zone)?;
+    let tags = tags::parse_specification(form, "volume")?;
+    call.validate_and_authorize(Action::Write)?;
+    let zones = Zones::load(&call).await?;
+    zones.resolve(&zone)?;
     let request = CreateVolumeRequest {
-        name: name(&token),
-        size_bytes: bytes(size),
+        name: name_from_token(&token),
+        size_bytes: gib_to_bytes(size),
         tags,
         zone,
         volume_type,
         ..Default::default()
     };
-    let made = call.api().create_volume(call.request(request.clone())).await;
-    let volume = match made {
-        Err(status) if status.code() == tonic::Code::AlreadyExists => again(&call, &request).await?,
-        made => made?.into_inner(),
+    let result = call.api().create_volume(call.request(request.clone())).await;
+    let volume = match result {
+        Err(status) if status.code() == tonic::Code::AlreadyExists => {
+            find_previously_created(&call, &request).await?
+        }
+        result => result?.into_inner(),
     };
-    Ok(shown(&volume, &zones))
+    Ok(volume_xml(&volume, &zones))
 }
 
-/// What a volume is called by the token of its client, so that the same request again makes no other one.
-fn name(token: &str) -> String {
+/// Derives the volume's name from the client token, so that a retry does not create a second volume.
+fn name_from_token(token: &str) -> String {
     match token {
         "" => String::new(),
         _ => {
             let digest = format!("{:x}", Sha256::digest(token));
-            format!("{OF_TOKEN}{digest:.DIGITS$}")
+            format!("{TOKEN_NAME_PREFIX}{digest:.DIGITS$}")
         }
     }
 }
 
-/// What the same request has made before.
-async fn again(call: &Call, request: &CreateVolumeRequest) -> Result<Volume, Fault> {
-    let made = find(call, &request.name).await?;
-    match made.size_bytes == request.size_bytes {
-        true => Ok(made),
+/// Returns the volume created by an earlier request with the same token.
+async fn find_previously_created(call: &Call, request: &CreateVolumeRequest) -> Result<Volume, Fault> {
+    let existing = find(call, &request.name).await?;
+    match existing.size_bytes == request.size_bytes {
+        true => Ok(existing),
         false => {
-            let words =
+            let message =
                 "The client token came with another request before; each request needs one of its own";
-            Err(Fault::new(Code::IdempotentParameterMismatch, words))
+            Err(Fault::new(Code::IdempotentParameterMismatch, message))
         }
     }
 }
 
-async fn find(call: &Call, named: &str) -> Result<Volume, Fault> {
-    let volume = ids::named(ids::VOLUME, named);
+async fn find(call: &Call, id_or_name: &str) -> Result<Volume, Fault> {
+    let volume = ids::from_ec2(ids::VOLUME, id_or_name);
     let request = GetVolumeRequest { volume, ..GetVolumeRequest::default() };
     Ok(call.api().get_volume(call.request(request)).await?.into_inner())
 }
 
 pub(super) async fn modify(mut call: Call) -> Result<Xml, Fault> {
-    let volume = ids::named(ids::VOLUME, &call.form.needed("VolumeId")?);
-    let (size_bytes, volume_type) = (call.form.number("Size")?.map(bytes), call.form.take("VolumeType"));
-    call.begin(Action::Write)?;
+    let volume = ids::from_ec2(ids::VOLUME, &call.form.required("VolumeId")?);
+    let size_bytes = call.form.number("Size")?.map(gib_to_bytes);
+    let volume_type = call.form.take("VolumeType");
+    call.validate_and_authorize(Action::Write)?;
     let request = UpdateVolumeRequest { volume, size_bytes, volume_type, ..Default::default() };
     let volume = call.api().update_volume(call.request(request)).await?.into_inner();
-    Ok(Xml::default().part("volumeModification", modification(&volume)))
+    Ok(Xml::default().element("volumeModification", modification(&volume)))
 }
 
 /// A modification is one commit, so the last one is always complete.
 pub(super) async fn modifications(mut call: Call) -> Result<Xml, Fault> {
-    let wanted = Selection::read(&mut call.form, "VolumeId")?;
-    call.begin(Action::Read)?;
-    let (found, next) = wanted.of(wanted.candidates::<Volume>(&call).await?)?;
-    Ok(Xml::default().list("volumeModificationSet", found.iter().map(modification)).said("nextToken", &next))
+    let selection = Selection::parse(&mut call.form, "VolumeId")?;
+    call.validate_and_authorize(Action::Read)?;
+    let candidates = selection.candidates::<Volume>(&call).await?;
+    let (page, next_token) = selection.of(candidates)?;
+    Ok(Xml::default()
+        .list("volumeModificationSet", page.iter().map(modification))
+        .optional_text("nextToken", &next_token))
 }
 
 fn modification(volume: &Volume) -> Xml {
     Xml::default()
-        .text("volumeId", ids::shown(ids::VOLUME, &volume.id))
+        .text("volumeId", ids::to_ec2(ids::VOLUME, &volume.id))
         .text("modificationState", "completed")
-        .text("targetSize", gib(volume.size_bytes))
+        .text("targetSize", bytes_to_gib(volume.size_bytes))
 }
 
 pub(super) async fn delete(mut call: Call) -> Result<Xml, Fault> {
-    let volume = ids::named(ids::VOLUME, &call.form.needed("VolumeId")?);
-    call.begin(Action::Write)?;
+    let volume = ids::from_ec2(ids::VOLUME, &call.form.required("VolumeId")?);
+    call.validate_and_authorize(Action::Write)?;
     let request = DeleteVolumeRequest { volume, ..DeleteVolumeRequest::default() };
     call.api().delete_volume(call.request(request)).await?;
     Ok(Xml::default().text("return", true))
 }
 
 pub(super) async fn attach(mut call: Call) -> Result<Xml, Fault> {
-    let volume = call.form.needed("VolumeId")?;
-    let instance = ids::named(ids::INSTANCE, &call.form.needed("InstanceId")?);
-    // Guests call their disks as they like.
+    let volume = call.form.required("VolumeId")?;
+    let instance = ids::from_ec2(ids::INSTANCE, &call.form.required("InstanceId")?);
+    // Only a label: the guest chooses its own device names.
     let device = call.form.text("Device");
-    call.begin(Action::Write)?;
+    call.validate_and_authorize(Action::Write)?;
     let volume = find(&call, &volume).await?;
     let request = AttachVolumeRequest {
         instance,
@@ -257,35 +264,36 @@ pub(super) async fn attach(mut call: Call) -> Result<Xml, Fault> {
         volume: volume.id.clone(),
         ..Default::default()
     };
-    let begun = call.api().attach_volume(call.request(request)).await?.into_inner();
-    Ok(attached(&volume, &begun.instance_id, (device.as_str(), "attaching")))
+    let operation = call.api().attach_volume(call.request(request)).await?.into_inner();
+    Ok(attachment_xml(&volume, &operation.instance_id, (device.as_str(), "attaching")))
 }
 
-/// Waits a moment for the guest to let go.
+/// Detaches a volume, waiting briefly for the guest to release it.
 pub(super) async fn detach(mut call: Call) -> Result<Xml, Fault> {
-    let volume = call.form.needed("VolumeId")?;
-    let (named, device) = (call.form.text("InstanceId"), call.form.text("Device"));
-    call.begin(Action::Write)?;
+    let volume = call.form.required("VolumeId")?;
+    let id_or_name = call.form.text("InstanceId");
+    let device = call.form.text("Device");
+    call.validate_and_authorize(Action::Write)?;
     let volume = find(&call, &volume).await?;
-    let instance = match named.as_str() {
+    let instance = match id_or_name.as_str() {
         "" if volume.instance_id.is_empty() => {
             return Err(Fault::new(Code::IncorrectState, "The volume is not attached to an instance"));
         }
         "" => volume.instance_id.clone(),
-        named => ids::named(ids::INSTANCE, named),
+        id_or_name => ids::from_ec2(ids::INSTANCE, id_or_name),
     };
     let request = DetachVolumeRequest { instance, volume: volume.id.clone(), ..Default::default() };
-    let begun = call.api().detach_volume(call.request(request)).await?.into_inner();
-    let is_done = matches!(timeout(WAITED_AT_MOST, is_done(&call, begun.id)).await, Ok(true));
+    let operation = call.api().detach_volume(call.request(request)).await?.into_inner();
+    let is_done = matches!(timeout(DETACH_TIMEOUT, wait_for_operation(&call, operation.id)).await, Ok(true));
     let status = if is_done { "detached" } else { "detaching" };
-    Ok(attached(&volume, &begun.instance_id, (device.as_str(), status)))
+    Ok(attachment_xml(&volume, &operation.instance_id, (device.as_str(), status)))
 }
 
-/// Waits until an operation has ended; returns whether it is done.
-async fn is_done(call: &Call, id: String) -> bool {
-    let watched = call.api().watch_operation(call.request(WatchOperationRequest { id })).await;
-    let Ok(news) = watched else { return false };
-    let last = news.into_inner().fold(None, |_, now| ready(Some(now))).await;
+/// Waits for an operation to finish, and returns whether it succeeded.
+async fn wait_for_operation(call: &Call, id: String) -> bool {
+    let response = call.api().watch_operation(call.request(WatchOperationRequest { id })).await;
+    let Ok(updates) = response else { return false };
+    let last = updates.into_inner().fold(None, |_, update| ready(Some(update))).await;
     matches!(last, Some(Ok(operation)) if operation.state() == OperationState::Done)
 }
 
@@ -294,10 +302,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn token_gives_a_volume_its_name() {
-        assert_eq!(name(""), "");
-        let own = name("daffbe27-1d28-4bb8-aae5-f528a19ed3db");
-        assert_eq!((own.len(), &own), (20, &name("daffbe27-1d28-4bb8-aae5-f528a19ed3db")));
-        assert_ne!(own, name("daffbe27-1d28-4bb8-aae5-f528a19ed3dc"));
+    fn volume_name_is_derived_from_token() {
+        assert_eq!(name_from_token(""), "");
+        let derived = name_from_token("daffbe27-1d28-4bb8-aae5-f528a19ed3db");
+        assert_eq!((derived.len(), &derived), (20, &name_from_token("daffbe27-1d28-4bb8-aae5-f528a19ed3db")));
+        assert_ne!(derived, name_from_token("daffbe27-1d28-4bb8-aae5-f528a19ed3dc"));
     }
 }

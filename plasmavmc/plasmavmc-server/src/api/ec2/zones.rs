@@ -12,65 +12,67 @@ use super::{
 };
 use crate::{editor::EditError, hosts::Host};
 
-/// Where machines are whose zone nobody has told.
-const ZONE: &str = "default";
+/// The zone reported for nodes that have none configured.
+const DEFAULT_ZONE: &str = "default";
 
-/// The zones of machines, by their names.
+/// The zone of each node, by node name.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Zones(BTreeMap<String, String>);
 
 impl Zones {
-    pub(super) async fn read(call: &Call) -> Result<Self, Fault> {
-        let sight = call.api().guests.sight().await.map_err(EditError::from)?;
-        Ok(Self::new(&sight.hosts))
+    pub(super) async fn load(call: &Call) -> Result<Self, Fault> {
+        let observation = call.api().guests.observe().await.map_err(EditError::from)?;
+        Ok(Self::new(&observation.hosts))
     }
 
     fn new(hosts: &BTreeMap<String, Host>) -> Self {
-        let zone = |host: &Host| called(&host.record.zone).to_owned();
-        Self(hosts.iter().map(|(machine, host)| (machine.clone(), zone(host))).collect())
+        let zone = |host: &Host| ec2_name(&host.record.zone).to_owned();
+        Self(hosts.iter().map(|(node, host)| (node.clone(), zone(host))).collect())
     }
 
-    /// The zone of a machine; empty if nobody knows it.
-    pub(super) fn of(&self, machine: &str) -> &str {
-        self.0.get(machine).map_or("", String::as_str)
+    /// Returns a node's zone, or an empty string for an unknown node.
+    pub(super) fn zone_of(&self, node: &str) -> &str {
+        self.0.get(node).map_or("", String::as_str)
     }
 
-    /// A zone that a client names, as the rest of the API takes it.
-    pub(super) fn named(&self, zone: &str) -> Result<String, Fault> {
+    /// Validates an EC2 zone name and converts it for the gRPC API, where the default zone is empty.
+    pub(super) fn resolve(&self, zone: &str) -> Result<String, Fault> {
         match zone {
-            "" | ZONE => Ok(String::new()),
+            "" | DEFAULT_ZONE => Ok(String::new()),
             _ if self.all().contains(zone) => Ok(zone.to_owned()),
-            _ => Err(missing(zone)),
+            _ => Err(zone_not_found(zone)),
         }
     }
 
     fn all(&self) -> BTreeSet<&str> {
         let zones: BTreeSet<_> = self.0.values().map(String::as_str).collect();
-        // Where nobody has machines yet, they will be in this one.
-        if zones.is_empty() { [ZONE].into() } else { zones }
+        // A cluster without nodes still reports the default zone.
+        if zones.is_empty() { [DEFAULT_ZONE].into() } else { zones }
     }
 }
 
-/// What the zone of a machine is called, as that machine has told it.
-pub(super) fn called(zone: &str) -> &str {
-    if zone.is_empty() { ZONE } else { zone }
+/// Returns the EC2 name of a node's configured zone.
+pub(super) fn ec2_name(zone: &str) -> &str {
+    if zone.is_empty() { DEFAULT_ZONE } else { zone }
 }
 
-fn missing(zone: &str) -> Fault {
+fn zone_not_found(zone: &str) -> Fault {
     Fault::new(Code::NoZone, format!("There is no availability zone {zone:?}; see DescribeAvailabilityZones"))
 }
 
 pub(super) async fn zones(mut call: Call) -> Result<Xml, Fault> {
-    let (mut named, filters) = (call.form.texts("ZoneName")?, Filters::read(&mut call.form)?);
-    named.extend(call.form.texts("ZoneId")?);
+    let mut names = call.form.string_list("ZoneName")?;
+    let filters = Filters::parse(&mut call.form)?;
+    names.extend(call.form.string_list("ZoneId")?);
     call.form.flag("AllAvailabilityZones")?;
-    call.begin(Action::Read)?;
-    let (zones, region) = (Zones::read(&call).await?, &call.ec2.0.endpoint.region);
-    let all = zones.all();
-    if let Some(other) = named.iter().find(|zone| !all.contains(zone.as_str())) {
-        return Err(missing(other));
+    call.validate_and_authorize(Action::Read)?;
+    let zones = Zones::load(&call).await?;
+    let region = &call.ec2.0.endpoint.region;
+    let all_zones = zones.all();
+    if let Some(other) = names.iter().find(|zone| !all_zones.contains(zone.as_str())) {
+        return Err(zone_not_found(other));
     }
-    let is_wanted = |zone: &&str| named.is_empty() || named.iter().any(|named| named == zone);
+    let is_requested = |zone: &&str| names.is_empty() || names.iter().any(|name| name == zone);
     let values = |zone: &&str, filter: &str| {
         Some(vec![match filter {
             "zone-name" | "zone-id" => (*zone).to_owned(),
@@ -81,8 +83,8 @@ pub(super) async fn zones(mut call: Call) -> Result<Xml, Fault> {
             _ => return None,
         }])
     };
-    let zones = filters.keep(all.iter().copied().filter(is_wanted).collect(), &"", values)?;
-    let shown = |zone: &str| {
+    let zones = filters.apply(all_zones.iter().copied().filter(is_requested).collect(), &"", values)?;
+    let zone_xml = |zone: &str| {
         Xml::default()
             .text("zoneName", zone)
             .text("zoneId", zone)
@@ -91,23 +93,23 @@ pub(super) async fn zones(mut call: Call) -> Result<Xml, Fault> {
             .text("zoneType", "availability-zone")
             .text("optInStatus", "opt-in-not-required")
     };
-    Ok(Xml::default().list("availabilityZoneInfo", zones.into_iter().map(shown)))
+    Ok(Xml::default().list("availabilityZoneInfo", zones.into_iter().map(zone_xml)))
 }
 
 pub(super) async fn regions(mut call: Call) -> Result<Xml, Fault> {
-    let named = call.form.texts("RegionName")?;
+    let names = call.form.string_list("RegionName")?;
     call.form.flag("AllRegions")?;
-    call.begin(Action::Read)?;
+    call.validate_and_authorize(Action::Read)?;
     let region = &call.ec2.0.endpoint.region;
-    if let Some(other) = named.iter().find(|named| *named != region) {
-        let words = format!("There is no region {other:?}; there is {region:?} alone");
-        return Err(Fault::new(Code::InvalidParameterValue, words));
+    if let Some(other) = names.iter().find(|name| *name != region) {
+        let message = format!("There is no region {other:?}; there is {region:?} alone");
+        return Err(Fault::new(Code::InvalidParameterValue, message));
     }
-    let shown = Xml::default()
+    let region_xml = Xml::default()
         .text("regionName", region)
         .text("regionEndpoint", &call.host)
         .text("optInStatus", "opt-in-not-required");
-    Ok(Xml::default().list("regionInfo", [shown]))
+    Ok(Xml::default().list("regionInfo", [region_xml]))
 }
 
 #[cfg(test)]
@@ -118,7 +120,7 @@ mod tests {
     use crate::metadata::records::HostRecord;
 
     #[test]
-    fn machines_without_a_zone_are_in_one_all_the_same() {
+    fn nodes_without_zone_are_in_default_zone() {
         let host = |zone: &str| Host {
             record: HostRecord { zone: zone.to_owned(), ..HostRecord::default() },
             reserved: Resources::default(),
@@ -127,9 +129,12 @@ mod tests {
             is_dead: false,
         };
         let zones = Zones::new(&[("host-1".to_owned(), host("")), ("host-2".to_owned(), host("a"))].into());
-        assert_eq!(["host-1", "host-2", "host-3"].map(|machine| zones.of(machine)), [ZONE, "a", ""]);
-        assert_eq!((zones.named(ZONE).unwrap(), zones.named("a").unwrap()), (String::new(), "a".to_owned()));
-        assert_eq!(zones.named("b").unwrap_err().code, Code::NoZone);
-        assert_eq!(Zones::default().all(), BTreeSet::from([ZONE]));
+        assert_eq!(["host-1", "host-2", "host-3"].map(|node| zones.zone_of(node)), [DEFAULT_ZONE, "a", ""]);
+        assert_eq!(
+            (zones.resolve(DEFAULT_ZONE).unwrap(), zones.resolve("a").unwrap()),
+            (String::new(), "a".to_owned())
+        );
+        assert_eq!(zones.resolve("b").unwrap_err().code, Code::NoZone);
+        assert_eq!(Zones::default().all(), BTreeSet::from([DEFAULT_ZONE]));
     }
 }

@@ -1,4 +1,4 @@
-//! A whole process without a machine, and a machine without a process.
+//! The test fixture: an API-only server, and a compute node that exists only as records.
 
 use std::{
     collections::BTreeMap,
@@ -30,18 +30,19 @@ use crate::{
     hosts::Hosts,
     metadata::{
         ServiceStore,
-        records::{GuestRecord, HostRecord, MachineRecord},
+        records::{GuestRecord, HostRecord, NodeRecord},
     },
-    networks::tests::prismnet::{PrismNet, serve},
+    networks::tests::prismnet::{FakePrismNet, serve},
     reconciler::metrics::InstanceMetrics,
     reports::Reports,
     server,
 };
 
-/// A viewer and an editor of the first project, and an editor of another one.
+/// A viewer and an editor of the default project, and an editor of another project.
 pub(super) static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| {
     let member = |name: &str, project: &str, role| {
-        let (name, project) = (name.to_owned(), project.to_owned());
+        let name = name.to_owned();
+        let project = project.to_owned();
         (Token::generate(), Principal::Member { name, project, role })
     };
     [
@@ -51,17 +52,17 @@ pub(super) static MEMBERS: LazyLock<[(Token, Principal); 3]> = LazyLock::new(|| 
     ]
 });
 
-/// What was started for these folders: where records are, and what answers EC2's clients.
+/// The store and EC2 endpoint of each started server, by data directory.
 static STARTED: Mutex<BTreeMap<PathBuf, (ServiceStore, Option<Ec2>)>> = Mutex::new(BTreeMap::new());
 
-/// PlasmaVMC that knows these members, without a database that has them.
+/// PlasmaVMC with the fixed tokens of `MEMBERS` instead of a token database.
 #[derive(Debug)]
 struct WithMembers;
 
 impl TokenSource for WithMembers {
     fn owner(&self, sha256_hex: &str) -> Result<Option<Principal>, TokensUnread> {
-        let known = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
-        Ok(known.map(|(_, principal)| principal.clone()))
+        let member = MEMBERS.iter().find(|(token, _)| token.sha256_hex() == sha256_hex);
+        Ok(member.map(|(_, principal)| principal.clone()))
     }
 }
 
@@ -74,42 +75,43 @@ impl Service for WithMembers {
         let api = server::start(&config, &context, &store).await?;
         let ec2 = config.ec2.as_ref().map(|ec2| Ec2::start(&api, ec2, &context)).transpose()?;
         fs::create_dir_all(&config.data_dir)?;
-        // As if it drove the machine.
-        let figures = InstanceMetrics {
-            machine: MACHINE.into(),
+        // Register the metrics that a real node would export.
+        let metrics = InstanceMetrics {
+            node: NODE_NAME.into(),
             data_dir: config.data_dir.clone(),
             reports: Reports::default(),
             hosts: api.editor.hosts().clone(),
             images: api.images.clone(),
         };
-        drop(figures.show(&context.metrics));
+        drop(metrics.register(&context.metrics));
         STARTED.lock().unwrap().insert(config.data_dir.clone(), (store, ec2));
         Ok(server::serve(api, &config).tokens(Arc::new(WithMembers)))
     }
 }
 
-/// A running process that serves the API alone, a machine that is not there but in records, and an operator's token.
-pub(super) struct Node {
+/// A running API-only server, with a simulated compute node and an operator token.
+pub(super) struct TestServer {
     process: Process,
     pub(super) channel: Channel,
     pub(super) admin: Token,
     pub(super) store: ServiceStore,
     pub(super) ec2: Option<Ec2>,
-    pub(super) prismnet: Arc<PrismNet>,
-    _serving: JoinSet<()>,
-    _folder: TempDir,
+    pub(super) prismnet: Arc<FakePrismNet>,
+    _prismnet_task: JoinSet<()>,
+    _dir: TempDir,
 }
 
-impl Node {
+impl TestServer {
     pub(super) async fn start() -> Self {
-        Self::speaking(None).await
+        Self::start_with_ec2(None).await
     }
 
-    /// The same with EC2's API. Its port is not opened.
-    pub(super) async fn speaking(ec2: Option<Ec2Config>) -> Self {
-        let (folder, admin) = (TempDir::new().unwrap(), Token::generate());
-        let (prismnet, api, serving) = serve(&["office"]).await;
-        let path = |name: &str| folder.path().join(name);
+    /// Starts a server, optionally with the EC2 API. The EC2 port is not opened.
+    pub(super) async fn start_with_ec2(ec2: Option<Ec2Config>) -> Self {
+        let dir = TempDir::new().unwrap();
+        let admin = Token::generate();
+        let (prismnet, api, prismnet_task) = serve(&["office"]).await;
+        let path = |name: &str| dir.path().join(name);
         fs::write(path("tokens.toml"), add_token("", "ada", &admin, Role::Admin).unwrap()).unwrap();
         let config = Config {
             auth: AuthConfig { tokens_file: Some(path("tokens.toml")), ..AuthConfig::default() },
@@ -126,12 +128,13 @@ impl Node {
         let channel = Channel::from_shared(endpoint.clone()).unwrap().connect().await.unwrap();
         let mut readiness = process.health().watch();
         timeout(TIMEOUT, readiness.wait_for(|readiness| readiness.is_ready())).await.unwrap().unwrap();
-        let node = Self { process, channel, admin, store, ec2, prismnet, _serving: serving, _folder: folder };
-        node.machine(endpoint).await;
-        node
+        let server =
+            Self { process, channel, admin, store, ec2, prismnet, _prismnet_task: prismnet_task, _dir: dir };
+        server.register_node(endpoint).await;
+        server
     }
 
-    /// Where it shows its metrics.
+    /// The address of the metrics endpoint.
     pub(super) fn admin_address(&self) -> SocketAddr {
         self.process.admin_address()
     }
@@ -139,34 +142,35 @@ impl Node {
     pub(super) async fn stop(self) {
         let Self { process, channel, ec2, .. } = self;
         drop(ec2);
-        // The process waits for whoever is connected.
+        // Shutdown waits for open connections.
         drop(channel);
         process.stop().await.unwrap();
     }
 
-    /// The machine says what it has, and where its process is asked.
-    async fn machine(&self, api: String) {
+    /// Writes the simulated node's capacity and API URL, and waits until the server lists the node.
+    async fn register_node(&self, api: String) {
         let capacity = Resources { cpus: 4, memory_mib: 8_192, disk_gib: 100 };
-        self.put(keys::host(MACHINE), &HostRecord { capacity, api, ..HostRecord::default() }).await;
-        self.put(keys::machine(MACHINE), &MachineRecord { reported_unix_ms: 1, ..Default::default() }).await;
-        let mut machines = v1::machines_client::MachinesClient::new(self.channel.clone());
-        let known = async {
+        self.put(keys::host(NODE_NAME), &HostRecord { capacity, api, ..HostRecord::default() }).await;
+        self.put(keys::node(NODE_NAME), &NodeRecord { reported_unix_ms: 1, ..Default::default() }).await;
+        let mut nodes = v1::machines_client::MachinesClient::new(self.channel.clone());
+        let poll = async {
             loop {
-                let listed = machines.list_machines(by(&self.admin, v1::ListMachinesRequest {})).await;
-                if listed.unwrap().into_inner().machines.iter().any(|found| found.reported_unix_ms > 0) {
+                let response = nodes.list_machines(with_token(&self.admin, v1::ListMachinesRequest {})).await;
+                if response.unwrap().into_inner().machines.iter().any(|node| node.reported_unix_ms > 0) {
                     return;
                 }
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(TIMEOUT, known).await.unwrap();
+        timeout(TIMEOUT, poll).await.unwrap();
     }
 
-    /// The machine says what it makes of an instance.
-    pub(super) async fn tell(&self, instance: &str, (generation, state): (u64, GuestState), reason: &str) {
-        let (reason, percent) = (reason.to_owned(), 40);
+    /// Writes the node's report on an instance.
+    pub(super) async fn report(&self, instance: &str, (generation, state): (u64, GuestState), reason: &str) {
+        let reason = reason.to_owned();
+        let percent = 40;
         let guest = GuestRecord { refusal: None, generation, state, reason, percent, since_unix_ms: 5 };
-        self.put(keys::guest(MACHINE, instance.parse().unwrap()), &guest).await;
+        self.put(keys::guest(NODE_NAME, instance.parse().unwrap()), &guest).await;
     }
 
     async fn put<E: Entity>(&self, key: String, record: &E) {
@@ -174,26 +178,26 @@ impl Node {
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
     }
 
-    /// Another process changes something of the first project.
-    pub(super) async fn edit<C: Change>(&self, change: &C) -> C::Made {
+    /// Commits a change to the default project, as another process would.
+    pub(super) async fn edit<C: Change>(&self, change: &C) -> C::Output {
         let editor = Editor::new(self.store.clone(), Hosts::follow(&self.store, Arc::new(|_| false)));
-        let author = Author { is_operator: false, name: MACHINE.to_owned() };
+        let author = Author { is_operator: false, name: NODE_NAME.to_owned() };
         editor.edit("default", &author, change).await.unwrap().0
     }
 
-    /// What a call is answered with that names a project and nothing else.
-    pub(super) async fn code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
+    /// Returns the status code of a call whose request contains only a project.
+    pub(super) async fn status_code(&self, path: &str, token: Option<&Token>, project: &str) -> Code {
         let mut grpc = Grpc::new(self.channel.clone());
         grpc.ready().await.unwrap();
         // The project is the first field of all requests that have one.
         let message = GetVolumeRequest { project: project.to_owned(), ..Default::default() };
         let request = match token {
-            Some(token) => by(token, message),
+            Some(token) => with_token(token, message),
             None => Request::new(message),
         };
         let codec = tonic_prost::ProstCodec::<GetVolumeRequest, ()>::default();
-        let answered = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
-        answered.err().map_or(Code::Ok, |status| status.code())
+        let result = grpc.unary(request, PathAndQuery::try_from(path).unwrap(), codec).await;
+        result.err().map_or(Code::Ok, |status| status.code())
     }
 
     pub(super) fn instances(&self) -> InstancesClient<Channel> {
@@ -211,38 +215,38 @@ impl Node {
     /// Creates an instance in the caller's project, that boots from a volume of 1 GiB.
     pub(super) async fn launch(&self, token: &Token, name: &str) -> Operation {
         let request = v1::CreateVolumeRequest { size_bytes: GIB, ..Default::default() };
-        let volume = self.volumes().create_volume(by(token, request)).await.unwrap().into_inner();
-        let request = CreateInstanceRequest { has_no_interface: true, ..from(&volume.id, name) };
-        self.instances().create_instance(by(token, request)).await.unwrap().into_inner()
+        let volume = self.volumes().create_volume(with_token(token, request)).await.unwrap().into_inner();
+        let request = CreateInstanceRequest { has_no_interface: true, ..boot_from_volume(&volume.id, name) };
+        self.instances().create_instance(with_token(token, request)).await.unwrap().into_inner()
     }
 
-    pub(super) async fn instance(&self, token: &Token, named: &str) -> Result<Instance, Status> {
-        let request = v1::GetInstanceRequest { instance: named.to_owned(), ..Default::default() };
-        Ok(self.instances().get_instance(by(token, request)).await?.into_inner())
+    pub(super) async fn instance(&self, token: &Token, id_or_name: &str) -> Result<Instance, Status> {
+        let request = v1::GetInstanceRequest { instance: id_or_name.to_owned(), ..Default::default() };
+        Ok(self.instances().get_instance(with_token(token, request)).await?.into_inner())
     }
 
     pub(super) async fn watch(&self, token: &Token, id: &str) -> Result<Streaming<Operation>, Status> {
-        let request = by(token, v1::WatchOperationRequest { id: id.to_owned() });
+        let request = with_token(token, v1::WatchOperationRequest { id: id.to_owned() });
         Ok(self.operations().watch_operation(request).await?.into_inner())
     }
 
     pub(super) async fn cancel(&self, token: &Token, id: &str) -> Result<Operation, Status> {
-        let request = by(token, v1::CancelOperationRequest { id: id.to_owned() });
+        let request = with_token(token, v1::CancelOperationRequest { id: id.to_owned() });
         Ok(self.operations().cancel_operation(request).await?.into_inner())
     }
 
     pub(super) async fn set_power(&self, token: &Token, instance: &str, is_on: bool) -> Operation {
         let instance = instance.to_owned();
-        let answered = match is_on {
+        let result = match is_on {
             true => {
                 let request = v1::StartInstanceRequest { instance, ..Default::default() };
-                self.instances().start_instance(by(token, request)).await
+                self.instances().start_instance(with_token(token, request)).await
             }
             false => {
                 let request = v1::StopInstanceRequest { instance, ..Default::default() };
-                self.instances().stop_instance(by(token, request)).await
+                self.instances().stop_instance(with_token(token, request)).await
             }
         };
-        answered.unwrap().into_inner()
+        result.unwrap().into_inner()
     }
 }

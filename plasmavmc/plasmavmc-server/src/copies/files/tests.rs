@@ -1,4 +1,4 @@
-//! What stays of volumes, and what does not.
+//! Tests of when volume files are kept or deleted.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::{
-    copies::Released,
+    copies::ReleaseTimes,
     editor::{AdoptVolume, Author, CreateVolume, DeleteVolume},
     hosts::Hosts,
     metadata::{NAMESPACE, ServiceStore, records::HostRecord},
@@ -18,128 +18,143 @@ use crate::{
 
 const PROJECT: &str = "shop";
 
-/// `host-1` with all records.
-struct Site {
+/// The files of node `host-1`, with an embedded metadata store.
+struct Fixture {
     files: Files,
     author: Author,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
-impl Site {
+impl Fixture {
     async fn new() -> Self {
-        let folder = TempDir::new().unwrap();
-        let place = folder.path().join("metadata");
-        let store = EmbeddedStore::open(&place, NAMESPACE, Duration::from_secs(20)).await.unwrap();
+        let dir = TempDir::new().unwrap();
+        let store_path = dir.path().join("metadata");
+        let store = EmbeddedStore::open(&store_path, NAMESPACE, Duration::from_secs(20)).await.unwrap();
         let store = ServiceStore::over(Arc::new(store));
         let editor = Editor::new(store.clone(), Hosts::follow(&store, Arc::new(|_| false)));
-        let volumes = Volumes::new(folder.path()).unwrap();
-        let files = Files { machine: "host-1".into(), editor, volumes };
-        let site =
-            Self { files, author: Author { is_operator: false, name: "ada".to_owned() }, _folder: folder };
+        let volumes = Volumes::new(dir.path()).unwrap();
+        let files = Files { node: "host-1".into(), editor, volumes };
+        let fixture =
+            Self { files, author: Author { is_operator: false, name: "ada".to_owned() }, _dir: dir };
         let value = encode(&HostRecord {
             capacity: Resources { disk_gib: 100, ..Resources::default() },
             ..HostRecord::default()
         })
         .unwrap();
-        site.write(vec![Write::Put { key: keys::host("host-1"), value }]).await;
-        site
+        fixture.write(vec![Write::Put { key: keys::host("host-1"), value }]).await;
+        fixture
     }
 
     async fn write(&self, writes: Vec<Write>) {
         self.files.editor.store().commit(Commit { writes, ..Commit::default() }).await.unwrap();
     }
 
-    /// A volume whose data is here.
-    async fn volume(&self) -> Uuid {
+    /// Creates a volume whose data is on this node.
+    async fn create_volume(&self) -> Uuid {
         let request = CreateVolumeRequest { size_bytes: 1 << 30, ..CreateVolumeRequest::default() };
         let create = CreateVolume { request: &request };
         let ((id, record), _) = self.files.editor.edit(PROJECT, &self.author, &create).await.unwrap();
         let record = VolumeRecord { machine: Some("host-1".to_owned()), ..record };
-        let (key, value) = (keys::object(Kind::Volume, PROJECT, id), encode(&record).unwrap());
+        let key = keys::object(Kind::Volume, PROJECT, id);
+        let value = encode(&record).unwrap();
         self.write(vec![Write::Put { key, value }]).await;
-        self.files.volumes.ready(id, 1 << 20, None).await.unwrap();
+        self.files.volumes.ensure(id, 1 << 20, None).await.unwrap();
         id
     }
 
-    /// Follows the order to delete a volume, if there is one. Returns whether its file is there afterwards.
-    async fn keeps(&self, id: Uuid) -> bool {
+    /// Processes the volume's deletion record, if any, and returns whether its file still exists.
+    async fn survives_discard(&self, id: Uuid) -> bool {
         self.files.discard(id, async { Ok(()) }).await.unwrap();
-        self.files.volumes.has(id).unwrap()
+        self.files.volumes.exists(id).unwrap()
     }
 
-    async fn unknown(&self) -> BTreeSet<Uuid> {
-        self.files.unknown(&BTreeSet::new()).await.unwrap()
+    async fn orphans(&self) -> BTreeSet<Uuid> {
+        self.files.find_orphans(&BTreeSet::new()).await.unwrap()
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs qemu-img"]
-async fn file_whose_record_has_vanished_without_an_order_stays() {
-    let site = Site::new().await;
-    let [lost, deleted] = [site.volume().await, site.volume().await];
-    assert_eq!(site.unknown().await, BTreeSet::new());
+async fn file_without_deletion_record_is_kept() {
+    let fixture = Fixture::new().await;
+    let lost = fixture.create_volume().await;
+    let deleted = fixture.create_volume().await;
+    assert_eq!(fixture.orphans().await, BTreeSet::new());
     // As in a database that was restored from an older backup.
-    let gone = [keys::object(Kind::Volume, PROJECT, lost), keys::home(lost)];
-    site.write(gone.map(|key| Write::Delete { key }).into()).await;
+    let lost_keys = [keys::object(Kind::Volume, PROJECT, lost), keys::project_index(lost)];
+    fixture.write(lost_keys.map(|key| Write::Delete { key }).into()).await;
     let delete = DeleteVolume { id: deleted, expected: Version::ABSENT };
-    site.files.editor.edit(PROJECT, &site.author, &delete).await.unwrap();
-    assert_eq!(site.unknown().await, [lost].into());
-    assert_eq!([site.keeps(lost).await, site.keeps(deleted).await], [true, false]);
-    assert_eq!(site.files.order(deleted).await.unwrap(), None, "it was followed");
-    assert_eq!(site.unknown().await, [lost].into());
+    fixture.files.editor.edit(PROJECT, &fixture.author, &delete).await.unwrap();
+    assert_eq!(fixture.orphans().await, [lost].into());
+    assert_eq!(
+        [fixture.survives_discard(lost).await, fixture.survives_discard(deleted).await],
+        [true, false]
+    );
+    assert_eq!(
+        fixture.files.deletion_record(deleted).await.unwrap(),
+        None,
+        "the deletion record should be removed"
+    );
+    assert_eq!(fixture.orphans().await, [lost].into());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs qemu-img"]
-async fn volume_that_has_come_back_outlives_an_order() {
-    let site = Site::new().await;
-    let id = site.volume().await;
+async fn returned_volume_survives_stale_deletion() {
+    let fixture = Fixture::new().await;
+    let id = fixture.create_volume().await;
     let value = encode(&DeletionRecord { copied_since: None }).unwrap();
-    site.write(vec![Write::Put { key: keys::deletion("host-1", id), value }]).await;
-    assert!(site.keeps(id).await);
-    assert_eq!(site.files.order(id).await.unwrap(), None);
+    fixture.write(vec![Write::Put { key: keys::deletion("host-1", id), value }]).await;
+    assert!(fixture.survives_discard(id).await);
+    assert_eq!(fixture.files.deletion_record(id).await.unwrap(), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs qemu-img"]
-async fn cancelled_move_deletes_only_its_own_copy_and_the_other_file_is_adopted() {
-    let site = Site::new().await;
-    let Files { editor, volumes, .. } = &site.files;
-    let [only, partial] = [site.volume().await, site.volume().await];
-    for (id, begun) in [(only, 6), (partial, 7)] {
-        volumes.begin_copy(id, begun).unwrap();
+async fn cancelled_move_deletes_only_its_own_copy() {
+    let fixture = Fixture::new().await;
+    let Files { editor, volumes, .. } = &fixture.files;
+    let sole_copy = fixture.create_volume().await;
+    let partial = fixture.create_volume().await;
+    for (id, start_version) in [(sole_copy, 6), (partial, 7)] {
+        volumes.mark_replica(id, start_version).unwrap();
         let record: VolumeRecord = editor.get(Kind::Volume, PROJECT, id).await.unwrap().record;
         let value = encode(&VolumeRecord { machine: Some("host-2".to_owned()), ..record }).unwrap();
-        let order = encode(&DeletionRecord { copied_since: Some(7) }).unwrap();
-        let order = Write::Put { key: keys::deletion("host-1", id), value: order };
-        site.write(vec![Write::Put { key: keys::object(Kind::Volume, PROJECT, id), value }, order]).await;
+        let deletion = encode(&DeletionRecord { copied_since: Some(7) }).unwrap();
+        let deletion = Write::Put { key: keys::deletion("host-1", id), value: deletion };
+        fixture
+            .write(vec![Write::Put { key: keys::object(Kind::Volume, PROJECT, id), value }, deletion])
+            .await;
     }
-    assert_eq!([site.keeps(only).await, site.keeps(partial).await], [true, false]);
-    site.files.publish(&site.unknown().await).await.unwrap();
+    assert_eq!(
+        [fixture.survives_discard(sole_copy).await, fixture.survives_discard(partial).await],
+        [true, false]
+    );
+    fixture.files.publish(&fixture.orphans().await).await.unwrap();
     let adopt =
-        async |id| editor.edit(PROJECT, &site.author, &AdoptVolume { id, machine: "host-1", name: "" }).await;
-    assert!(matches!(adopt(partial).await, Err(EditError::NoOrphan { .. })));
-    adopt(only).await.unwrap();
-    assert!(site.files.is_wanted(only).await.unwrap());
+        async |id| editor.edit(PROJECT, &fixture.author, &AdoptVolume { id, node: "host-1", name: "" }).await;
+    assert!(matches!(adopt(partial).await, Err(EditError::NotAnOrphan { .. })));
+    adopt(sole_copy).await.unwrap();
+    assert!(fixture.files.is_assigned_here(sole_copy).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs qemu-img"]
-async fn deleted_volume_stays_for_its_backup_until_space_is_short() {
-    let site = Site::new().await;
-    let Files { editor, volumes, .. } = &site.files;
-    let ids = [site.volume().await, site.volume().await];
+async fn deleted_volume_is_kept_for_backup_until_space_is_low() {
+    let fixture = Fixture::new().await;
+    let Files { editor, volumes, .. } = &fixture.files;
+    let ids = [fixture.create_volume().await, fixture.create_volume().await];
     let holds = BackupHolds::new(editor.store(), keys::PREFIX);
     holds.create("nightly", "/backups", unix_ms()).await.unwrap();
-    let home = editor.store().fetch(&keys::home(ids[0])).await.unwrap();
+    let home = editor.store().fetch(&keys::project_index(ids[0])).await.unwrap();
     for id in ids {
-        editor.edit(PROJECT, &site.author, &DeleteVolume { id, expected: Version::ABSENT }).await.unwrap();
-        assert!(!site.keeps(id).await);
+        editor.edit(PROJECT, &fixture.author, &DeleteVolume { id, expected: Version::ABSENT }).await.unwrap();
+        assert!(!fixture.survives_discard(id).await);
     }
-    site.write(vec![Write::Put { key: home.key, value: home.value }]).await;
+    fixture.write(vec![Write::Put { key: home.key, value: home.value }]).await;
     for (free_bytes, is_lost) in [(1 << 39, false), (0, true)] {
-        site.files.review_trash((free_bytes, 1 << 40), &mut Released::new()).await.unwrap();
-        assert_eq!(ids.map(|id| volumes.has(id).unwrap()), [true, false]);
+        fixture.files.review_trash((free_bytes, 1 << 40), &mut ReleaseTimes::new()).await.unwrap();
+        assert_eq!(ids.map(|id| volumes.exists(id).unwrap()), [true, false]);
         assert_eq!(volumes.trash().unwrap().is_empty(), is_lost);
         assert_eq!(holds.list().await.unwrap().0[0].is_incomplete, is_lost);
     }

@@ -1,4 +1,4 @@
-//! Instances on their way to another machine: what they take there, and what others do meanwhile.
+//! Tests of reservations and concurrent changes while an instance moves.
 
 use plasmavmc_proto::v1::{
     CreateGroupRequest, CreateSnapshotRequest, CreateVolumeRequest, GroupRule, MoveMode, UpdateVolumeRequest,
@@ -6,76 +6,77 @@ use plasmavmc_proto::v1::{
 
 use super::*;
 
-fn at(machine: &str) -> CreateInstanceRequest {
-    CreateInstanceRequest { machine: machine.to_owned(), ..of("debian") }
+fn on_node(node: &str) -> CreateInstanceRequest {
+    CreateInstanceRequest { machine: node.to_owned(), ..from_image("debian") }
 }
 
-fn go(id: Uuid, machine: &str) -> MoveInstance<'_> {
-    MoveInstance { mode: MoveMode::Unspecified, id, machine: Some(machine), patience_s: 0 }
+fn move_to(id: Uuid, node: &str) -> MoveInstance<'_> {
+    MoveInstance { mode: MoveMode::Unspecified, id, node: Some(node), timeout_s: 0 }
 }
 
-/// Its machine has not made its disk yet.
+/// The node has not created the instance's disk yet.
 #[tokio::test(flavor = "multi_thread")]
-async fn room_of_a_disk_without_data_is_given_back_wherever_it_was_taken() {
+async fn move_releases_reservations_of_disk_without_data() {
     let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
+    create_debian_image(&editor, "shop").await;
     let request = CreateVolumeRequest { size_bytes: GIB, ..CreateVolumeRequest::default() };
     let (data, _) = edit(&editor, "shop", &CreateVolume { request: &request }).await.unwrap();
-    let (id, record) = launched(&editor, "shop", &at("host-1")).await;
+    let (id, record) = launch_ok(&editor, "shop", &on_node("host-1")).await;
     let root = record.disks[0].volume;
-    for machine in ["host-2", "host-3", "host-1"] {
-        edit(&editor, "shop", &go(id, machine)).await.unwrap();
+    for node in ["host-2", "host-3", "host-1"] {
+        edit(&editor, "shop", &move_to(id, node)).await.unwrap();
         for other in ["host-2", "host-3"] {
-            let is_there = cloud.reserved(other).await != ReservedRecord::default();
-            assert_eq!(is_there, other == machine, "{other} on the way to {machine}");
+            let has_reservation = cloud.reserved(other).await != ReservedRecord::default();
+            assert_eq!(has_reservation, other == node, "{other} while moving to {node}");
         }
     }
-    edit(&editor, "shop", &go(id, "host-2")).await.unwrap();
+    edit(&editor, "shop", &move_to(id, "host-2")).await.unwrap();
     let request = UpdateVolumeRequest { size_bytes: Some(3 * GIB), ..UpdateVolumeRequest::default() };
     edit(&editor, "shop", &UpdateVolume { id: root, request: &request }).await.unwrap();
-    for machine in ["host-1", "host-2"] {
-        assert_eq!(cloud.reserved(machine).await.volumes, [(root, 3)].into(), "{machine}");
+    for node in ["host-1", "host-2"] {
+        assert_eq!(cloud.reserved(node).await.volumes, [(root, 3)].into(), "{node}");
     }
-    let attached = refusal(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await;
-    assert!(attached.starts_with("the instance is moving to another node"), "{attached}");
-    assert_eq!(refusal(&editor, "shop", &DetachVolume { id, volume: root }).await, attached);
+    let attach_error =
+        edit_error(&editor, "shop", &AttachVolume { device: String::new(), id, volume: data }).await;
+    assert!(attach_error.starts_with("the instance is moving to another node"), "{attach_error}");
+    assert_eq!(edit_error(&editor, "shop", &DetachVolume { id, volume: root }).await, attach_error);
     destroy(&editor, "shop", id).await;
-    for machine in ["host-1", "host-2", "host-3"] {
-        assert_eq!(cloud.reserved(machine).await, ReservedRecord::default(), "{machine}");
+    for node in ["host-1", "host-2", "host-3"] {
+        assert_eq!(cloud.reserved(node).await, ReservedRecord::default(), "{node}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_a_group_do_not_go_to_one_machine() {
+async fn concurrent_moves_respect_anti_affinity() {
     let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
+    create_debian_image(&editor, "shop").await;
     let request =
         CreateGroupRequest { name: "web".to_owned(), rule: GroupRule::Apart.into(), ..Default::default() };
     edit(&editor, "shop", &CreateGroup { request: &request }).await.unwrap();
-    let of_group = |machine| CreateInstanceRequest { group: "web".to_owned(), ..at(machine) };
-    let (one, _) = launched(&editor, "shop", &of_group("host-1")).await;
-    let (other, _) = launched(&editor, "shop", &of_group("host-2")).await;
-    edit(&editor, "shop", &go(one, "host-3")).await.unwrap();
-    let refused = edit(&editor, "shop", &go(other, "host-3")).await;
-    assert!(matches!(refused, Err(EditError::NoRoom(_))), "{refused:?}");
-    // The first one stays after all.
-    edit(&editor, "shop", &go(one, "host-1")).await.unwrap();
-    edit(&editor, "shop", &go(other, "host-3")).await.unwrap();
+    let member_on = |node| CreateInstanceRequest { group: "web".to_owned(), ..on_node(node) };
+    let (first, _) = launch_ok(&editor, "shop", &member_on("host-1")).await;
+    let (second, _) = launch_ok(&editor, "shop", &member_on("host-2")).await;
+    edit(&editor, "shop", &move_to(first, "host-3")).await.unwrap();
+    let result = edit(&editor, "shop", &move_to(second, "host-3")).await;
+    assert!(matches!(result, Err(EditError::Unschedulable(_))), "{result:?}");
+    // Cancel the first move.
+    edit(&editor, "shop", &move_to(first, "host-1")).await.unwrap();
+    edit(&editor, "shop", &move_to(second, "host-3")).await.unwrap();
 }
 
-/// A move, during whose decision another process wants a snapshot.
-struct Interrupted<'a> {
+/// A move whose transaction races with a snapshot from another editor.
+struct MoveRacingSnapshot<'a> {
     id: Uuid,
     other: &'a Editor,
 }
 
-impl Change for Interrupted<'_> {
-    type Made = InstanceRecord;
+impl Change for MoveRacingSnapshot<'_> {
+    type Output = InstanceRecord;
 
     async fn decide(&self, transaction: &mut Transaction<'_, '_>) -> Result<InstanceRecord, EditError> {
-        let moving = go(self.id, "host-2").decide(transaction).await?;
+        let moving = move_to(self.id, "host-2").decide(transaction).await?;
         let request = CreateSnapshotRequest::default();
         edit(self.other, "shop", &CreateSnapshot { instance: self.id, request: &request }).await?;
         Ok(moving)
@@ -83,11 +84,12 @@ impl Change for Interrupted<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshot_that_comes_first_keeps_its_instance() {
+async fn concurrent_snapshot_blocks_move() {
     let cloud = Cloud::new(&["host-1", "host-2"]).await;
-    let [one, other] = [(); 2].map(|()| cloud.editor());
-    debian(&one, "shop").await;
-    let (id, _) = launched(&one, "shop", &at("host-1")).await;
-    let refused = refusal(&one, "shop", &Interrupted { id, other: &other }).await;
-    assert!(refused.starts_with("the instance is in use by snapshot "), "{refused}");
+    let editor = cloud.editor();
+    let other_editor = cloud.editor();
+    create_debian_image(&editor, "shop").await;
+    let (id, _) = launch_ok(&editor, "shop", &on_node("host-1")).await;
+    let error = edit_error(&editor, "shop", &MoveRacingSnapshot { id, other: &other_editor }).await;
+    assert!(error.starts_with("the instance is in use by snapshot "), "{error}");
 }

@@ -1,36 +1,36 @@
-//! Instances whose machine is lost.
+//! Tests of failover, leases, replicas and move completion.
 
 use plasmavmc_proto::v1::{CreateVolumeRequest, MoveMode};
 
 use super::*;
 use crate::{
-    hosts::total,
+    hosts::total_reserved,
     metadata::records::{LeaseRecord, VolumeRecord},
 };
 
-/// An instance that is started elsewhere when its machine is lost.
-fn lasting() -> CreateInstanceRequest {
-    CreateInstanceRequest { recovers: true, machine: "host-1".to_owned(), ..of("debian") }
+/// Returns a request for an instance on `host-1` with failover enabled.
+fn recoverable() -> CreateInstanceRequest {
+    CreateInstanceRequest { recovers: true, machine: "host-1".to_owned(), ..from_image("debian") }
 }
 
 impl Cloud {
-    /// A machine writes the lease of this one, or of another one.
-    async fn lease(&self, machine: &str, owner: &str) {
+    /// Makes `owner` the holder of a node's lease.
+    async fn set_lease_owner(&self, node: &str, owner: &str) {
         let value = encode(&LeaseRecord::new(owner)).unwrap();
-        let writes = vec![Write::Put { key: keys::lease(machine), value }];
+        let writes = vec![Write::Put { key: keys::lease(node), value }];
         self.store.commit(Commit { writes, ..Commit::default() }).await.unwrap();
     }
 
-    async fn owner(&self, machine: &str) -> Option<String> {
-        let found = photon_records::read::<LeaseRecord>(&self.store, &keys::lease(machine)).await.unwrap();
-        found.map(|(_, lease)| lease.owner)
+    async fn lease_owner(&self, node: &str) -> Option<String> {
+        let entry = photon_records::read::<LeaseRecord>(&self.store, &keys::lease(node)).await.unwrap();
+        entry.map(|(_, lease)| lease.owner)
     }
 
-    /// The data of an instance's disks is at its machine, and these have a copy of it.
-    async fn copy(&self, editor: &Editor, record: &InstanceRecord, copies: &[&str]) {
+    /// Records that an instance's volumes have data on its node, with in-sync replicas on the given nodes.
+    async fn set_replicas(&self, editor: &Editor, record: &InstanceRecord, copies: &[&str]) {
         for disk in &record.disks {
             let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, "shop", disk.volume).await.unwrap();
-            let copies = copies.iter().map(|&machine| machine.to_owned()).collect();
+            let copies = copies.iter().map(|&node| node.to_owned()).collect();
             let record = VolumeRecord { machine: Some(record.machine.clone()), copies, ..stored.record };
             let key = keys::object(Kind::Volume, "shop", disk.volume);
             let writes = vec![Write::Put { key, value: encode(&record).unwrap() }];
@@ -40,82 +40,94 @@ impl Cloud {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instance_goes_where_its_data_is_when_its_machine_has_lost_its_lease() {
+async fn instance_fails_over_to_replica_after_lease_takeover() {
     let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, record) = launched(&editor, "shop", &lasting()).await;
-    assert_eq!((record.is_leased, cloud.owner("host-1").await.as_deref()), (true, Some("host-1")));
-    let recover = RecoverInstance { id, lost: "host-1", owner: "host-2" };
-    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::NotOurs);
-    cloud.lease("host-1", "host-2").await;
-    cloud.copy(&editor, &record, &[]).await;
-    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::Stays);
-    cloud.copy(&editor, &record, &["host-3"]).await;
-    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::At("host-3".to_owned()));
-    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::Stays);
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &recoverable()).await;
+    assert_eq!((record.is_leased, cloud.lease_owner("host-1").await.as_deref()), (true, Some("host-1")));
+    let recover = RecoverInstance { id, lost_node: "host-1", owner: "host-2" };
+    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::NotLeaseOwner);
+    cloud.set_lease_owner("host-1", "host-2").await;
+    cloud.set_replicas(&editor, &record, &[]).await;
+    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::NotMoved);
+    cloud.set_replicas(&editor, &record, &["host-3"]).await;
+    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::MovedTo("host-3".to_owned()));
+    assert_eq!(edit(&editor, "shop", &recover).await.unwrap(), Recovery::NotMoved);
 
-    let now: Stored<InstanceRecord> = editor.get(Kind::Instance, "shop", id).await.unwrap();
-    assert_eq!((now.record.machine.as_str(), now.record.epoch, now.record.generation), ("host-3", 2, 2));
+    let current: Stored<InstanceRecord> = editor.get(Kind::Instance, "shop", id).await.unwrap();
+    assert_eq!(
+        (current.record.machine.as_str(), current.record.epoch, current.record.generation),
+        ("host-3", 2, 2)
+    );
     let volume = record.disks[0].volume;
     let volume: Stored<VolumeRecord> = editor.get(Kind::Volume, "shop", volume).await.unwrap();
     assert_eq!((volume.record.machine.as_deref(), volume.record.copies.len()), (Some("host-3"), 0));
-    assert_eq!(cloud.owner("host-3").await.as_deref(), Some("host-3"), "it may be lost as well");
+    assert_eq!(
+        cloud.lease_owner("host-3").await.as_deref(),
+        Some("host-3"),
+        "the new node needs a lease too"
+    );
     assert!(cloud.reserved("host-1").await.instances.is_empty());
     assert_eq!(cloud.reserved("host-3").await.instances.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instance_without_data_goes_anywhere_with_its_room() {
+async fn instance_without_data_fails_over_to_any_node() {
     let cloud = Cloud::new(&["host-1", "host-2"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, _) = launched(&editor, "shop", &lasting()).await;
-    let (other, _) = launched(&editor, "shop", &CreateInstanceRequest { recovers: false, ..lasting() }).await;
-    cloud.lease("host-1", "host-2").await;
-    let recover = |id| RecoverInstance { id, lost: "host-1", owner: "host-2" };
-    assert_eq!(edit(&editor, "shop", &recover(id)).await.unwrap(), Recovery::At("host-2".to_owned()));
-    assert_eq!(edit(&editor, "shop", &recover(other)).await.unwrap(), Recovery::Stays);
-    let taken = Resources { cpus: 1, memory_mib: 1_024, disk_gib: 2 };
-    assert_eq!([total(&cloud.reserved("host-1").await), total(&cloud.reserved("host-2").await)], [taken; 2]);
+    create_debian_image(&editor, "shop").await;
+    let (id, _) = launch_ok(&editor, "shop", &recoverable()).await;
+    let (other, _) =
+        launch_ok(&editor, "shop", &CreateInstanceRequest { recovers: false, ..recoverable() }).await;
+    cloud.set_lease_owner("host-1", "host-2").await;
+    let recover = |id| RecoverInstance { id, lost_node: "host-1", owner: "host-2" };
+    assert_eq!(edit(&editor, "shop", &recover(id)).await.unwrap(), Recovery::MovedTo("host-2".to_owned()));
+    assert_eq!(edit(&editor, "shop", &recover(other)).await.unwrap(), Recovery::NotMoved);
+    let per_node = Resources { cpus: 1, memory_mib: 1_024, disk_gib: 2 };
+    assert_eq!(
+        [total_reserved(&cloud.reserved("host-1").await), total_reserved(&cloud.reserved("host-2").await)],
+        [per_node; 2]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lease_is_given_up_only_while_nothing_new_needs_it() {
+async fn lease_release_checks_owner_and_reservations() {
     let cloud = Cloud::new(&["host-1"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, _) = launched(&editor, "shop", &CreateInstanceRequest { recovers: false, ..lasting() }).await;
-    assert_eq!(cloud.owner("host-1").await, None);
-    let settle = SettleLease { id, machine: "host-1" };
-    assert!(!edit(&editor, "shop", &settle).await.unwrap());
+    create_debian_image(&editor, "shop").await;
+    let (id, _) =
+        launch_ok(&editor, "shop", &CreateInstanceRequest { recovers: false, ..recoverable() }).await;
+    assert_eq!(cloud.lease_owner("host-1").await, None);
+    let sync_lease = SyncLeaseMode { id, node: "host-1" };
+    assert!(!edit(&editor, "shop", &sync_lease).await.unwrap());
     let update = plasmavmc_proto::v1::UpdateInstanceRequest { recovers: Some(true), ..Default::default() };
     edit(&editor, "shop", &UpdateInstance { id, request: &update }).await.unwrap();
-    assert!(edit(&editor, "shop", &settle).await.unwrap());
-    assert!(refusal(&editor, "shop", &SettleLease { id, machine: "host-9" }).await.contains("no instance"));
+    assert!(edit(&editor, "shop", &sync_lease).await.unwrap());
+    assert!(edit_error(&editor, "shop", &SyncLeaseMode { id, node: "host-9" }).await.contains("no instance"));
 
     let (reserved, _) = photon_records::read::<ReservedRecord>(&cloud.store, &keys::reserved("host-1"))
         .await
         .unwrap()
         .unwrap();
-    let end = |owner, reserved| EndLease { machine: "host-1", owner, reserved };
+    let end = |owner, reserved| EndLease { node: "host-1", owner, reserved };
     assert!(!edit(&editor, "", &end("host-1", Version::ABSENT)).await.unwrap());
     assert!(!edit(&editor, "", &end("host-2", reserved)).await.unwrap());
     assert!(edit(&editor, "", &end("host-1", reserved)).await.unwrap());
-    assert_eq!(cloud.owner("host-1").await, None);
+    assert_eq!(cloud.lease_owner("host-1").await, None);
     assert!(edit(&editor, "", &end("host-1", reserved)).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_are_at_one_other_machine_which_is_in_another_zone_if_there_is_one() {
+async fn replica_placement_prefers_other_zone() {
     let cloud = Cloud::new(&["host-1"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, record) = launched(&editor, "shop", &lasting()).await;
-    cloud.copy(&editor, &record, &[]).await;
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &recoverable()).await;
+    cloud.set_replicas(&editor, &record, &[]).await;
     let volume = record.disks[0].volume;
-    let place = |near| PlaceCopy { id: volume, machine: "host-1", near };
-    assert_eq!(refusal(&editor, "shop", &place(None)).await, "there is no other node");
+    let place = |preferred_node| PlaceReplica { id: volume, node: "host-1", preferred_node };
+    assert_eq!(edit_error(&editor, "shop", &place(None)).await, "there is no other node");
     let capacity = Resources { cpus: 4, memory_mib: 4_096, disk_gib: 8 };
     for (name, zone) in [("host-2", ""), ("host-3", "b")] {
         let host = HostRecord { capacity, zone: zone.to_owned(), ..HostRecord::default() };
@@ -125,41 +137,42 @@ async fn copies_are_at_one_other_machine_which_is_in_another_zone_if_there_is_on
     let editor = cloud.editor();
     let placed = edit(&editor, "shop", &place(None)).await.unwrap();
     assert_eq!(placed.twin.as_deref(), Some("host-3"));
-    let count = |copy| CountCopy { id: volume, machine: "host-1", copy: Some(copy) };
-    edit(&editor, "shop", &count("host-3")).await.unwrap();
+    let mark_in_sync = |replica| SetInSyncReplica { id: volume, node: "host-1", replica: Some(replica) };
+    edit(&editor, "shop", &mark_in_sync("host-3")).await.unwrap();
     assert_eq!(edit(&editor, "shop", &place(None)).await.unwrap().copies, ["host-3".to_owned()].into());
-    for wrong in [count("host-2"), CountCopy { machine: "host-3", ..count("host-3") }] {
-        assert!(refusal(&editor, "shop", &wrong).await.starts_with("the data of volume "));
+    for invalid in [mark_in_sync("host-2"), SetInSyncReplica { node: "host-3", ..mark_in_sync("host-3") }] {
+        assert!(edit_error(&editor, "shop", &invalid).await.starts_with("the data of volume "));
     }
 
-    // The instance's other volumes have theirs elsewhere.
+    // The instance's other volumes are replicated to `host-2`.
     let placed = edit(&editor, "shop", &place(Some("host-2"))).await.unwrap();
     assert_eq!((placed.twin.as_deref(), placed.copies.len()), (Some("host-2"), 0));
-    let reserved = async |machine| cloud.reserved(machine).await.volumes.contains_key(&volume);
+    let reserved = async |node| cloud.reserved(node).await.volumes.contains_key(&volume);
     assert_eq!([reserved("host-2").await, reserved("host-3").await], [true, false]);
     destroy(&editor, "shop", id).await;
     assert_eq!([reserved("host-1").await, reserved("host-2").await], [false, false]);
-    let everywhere = ["host-1", "host-2", "host-3"].map(|machine| keys::deletion(machine, volume));
+    let everywhere = ["host-1", "host-2", "host-3"].map(|node| keys::deletion(node, volume));
     assert_eq!(cloud.deletions().await, everywhere);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copy_of_a_volume_does_not_count_for_its_next_instance() {
+async fn reattaching_volume_invalidates_replica() {
     let cloud = Cloud::new(&["host-1", "host-2"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (name, size_bytes) = ("data".to_owned(), GIB);
+    create_debian_image(&editor, "shop").await;
+    let name = "data".to_owned();
+    let size_bytes = GIB;
     let request = CreateVolumeRequest { name, size_bytes, ..CreateVolumeRequest::default() };
     let (volume, _) = edit(&editor, "shop", &CreateVolume { request: &request }).await.unwrap();
     let copies = async || {
         let stored: Stored<VolumeRecord> = editor.get(Kind::Volume, "shop", volume).await.unwrap();
         stored.record.copies.len()
     };
-    let (first, _) = launched(&editor, "shop", &lasting()).await;
-    let (second, _) = launched(&editor, "shop", &lasting()).await;
+    let (first, _) = launch_ok(&editor, "shop", &recoverable()).await;
+    let (second, _) = launch_ok(&editor, "shop", &recoverable()).await;
     let record =
         edit(&editor, "shop", &AttachVolume { device: String::new(), id: first, volume }).await.unwrap();
-    cloud.copy(&editor, &record, &["host-2"]).await;
+    cloud.set_replicas(&editor, &record, &["host-2"]).await;
     edit(&editor, "shop", &DetachVolume { id: first, volume }).await.unwrap();
     assert_eq!(copies().await, 1);
     edit(&editor, "shop", &AttachVolume { device: String::new(), id: second, volume }).await.unwrap();
@@ -167,79 +180,81 @@ async fn copy_of_a_volume_does_not_count_for_its_next_instance() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instance_moves_with_its_room_when_its_data_is_there() {
+async fn move_completes_once_replica_is_in_sync() {
     let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, record) = launched(&editor, "shop", &lasting()).await;
-    cloud.copy(&editor, &record, &[]).await;
-    let go = |machine| MoveInstance { mode: MoveMode::Unspecified, id, machine, patience_s: 7 };
-    let is_there = async |machine| {
-        let reserved = cloud.reserved(machine).await;
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &recoverable()).await;
+    cloud.set_replicas(&editor, &record, &[]).await;
+    let move_to = |node| MoveInstance { mode: MoveMode::Unspecified, id, node, timeout_s: 7 };
+    let reservation_counts = async |node| {
+        let reserved = cloud.reserved(node).await;
         (reserved.instances.len(), reserved.volumes.len())
     };
-    let moving = edit(&editor, "shop", &go(Some("host-2"))).await.unwrap();
+    let moving = edit(&editor, "shop", &move_to(Some("host-2"))).await.unwrap();
     assert_eq!((moving.destination.as_deref(), moving.generation), (Some("host-2"), 2));
-    assert_eq!(edit(&editor, "shop", &go(None)).await.unwrap(), moving, "it is on its way");
-    assert_eq!([is_there("host-1").await, is_there("host-2").await], [(1, 1); 2]);
-    // Somebody wants it elsewhere, or to stay.
-    let moving = edit(&editor, "shop", &go(Some("host-3"))).await.unwrap();
-    assert_eq!([is_there("host-2").await, is_there("host-3").await], [(0, 0), (1, 1)]);
-    let arrive = ArriveInstance {
-        generation: moving.generation,
-        migration: None,
-        id,
-        machine: "host-1",
-        is_clean: true,
-    };
-    assert!(refusal(&editor, "shop", &arrive).await.starts_with("the data of volume "));
+    assert_eq!(edit(&editor, "shop", &move_to(None)).await.unwrap(), moving, "a move is already in progress");
+    assert_eq!([reservation_counts("host-1").await, reservation_counts("host-2").await], [(1, 1); 2]);
+    // Redirect the move.
+    let moving = edit(&editor, "shop", &move_to(Some("host-3"))).await.unwrap();
+    assert_eq!([reservation_counts("host-2").await, reservation_counts("host-3").await], [(0, 0), (1, 1)]);
+    let complete =
+        CompleteMove { generation: moving.generation, migration: None, id, node: "host-1", is_clean: true };
+    assert!(edit_error(&editor, "shop", &complete).await.starts_with("the data of volume "));
     let volume = record.disks[0].volume;
-    edit(&editor, "shop", &CountCopy { id: volume, machine: "host-1", copy: Some("host-3") }).await.unwrap();
+    edit(&editor, "shop", &SetInSyncReplica { id: volume, node: "host-1", replica: Some("host-3") })
+        .await
+        .unwrap();
     for _ in 0..2 {
-        edit(&editor, "shop", &arrive).await.unwrap();
+        edit(&editor, "shop", &complete).await.unwrap();
     }
-    let now: Stored<InstanceRecord> = editor.get(Kind::Instance, "shop", id).await.unwrap();
-    assert_eq!((now.record.machine.as_str(), now.record.epoch), ("host-3", 2));
-    assert_eq!((now.record.destination, now.record.generation), (None, moving.generation));
+    let current: Stored<InstanceRecord> = editor.get(Kind::Instance, "shop", id).await.unwrap();
+    assert_eq!((current.record.machine.as_str(), current.record.epoch), ("host-3", 2));
+    assert_eq!((current.record.destination, current.record.generation), (None, moving.generation));
     let volume: Stored<VolumeRecord> = editor.get(Kind::Volume, "shop", volume).await.unwrap();
-    assert_eq!(volume.record.copies, ["host-1".to_owned()].into(), "what is left is as good");
-    assert_eq!(cloud.deletions().await, [keys::deletion("host-2", volume.id)], "it was to be there");
-    assert_eq!([is_there("host-1").await, is_there("host-3").await], [(0, 1), (1, 1)]);
+    assert_eq!(volume.record.copies, ["host-1".to_owned()].into(), "the source becomes the replica");
+    assert_eq!(
+        cloud.deletions().await,
+        [keys::deletion("host-2", volume.id)],
+        "the first destination is cleaned up"
+    );
+    assert_eq!([reservation_counts("host-1").await, reservation_counts("host-3").await], [(0, 1), (1, 1)]);
     destroy(&editor, "shop", id).await;
-    assert_eq!([is_there("host-1").await, is_there("host-3").await], [(0, 0); 2]);
+    assert_eq!([reservation_counts("host-1").await, reservation_counts("host-3").await], [(0, 0); 2]);
 }
 
 #[tokio::test]
-async fn of_arrival_and_rollback_only_the_first_takes_effect() {
+async fn first_of_completion_and_rollback_wins() {
     let cloud = Cloud::new(&["host-1", "host-2", "host-3"]).await;
     let editor = cloud.editor();
-    debian(&editor, "shop").await;
-    let (id, record) = launched(&editor, "shop", &lasting()).await;
-    cloud.copy(&editor, &record, &[]).await;
+    create_debian_image(&editor, "shop").await;
+    let (id, record) = launch_ok(&editor, "shop", &recoverable()).await;
+    cloud.set_replicas(&editor, &record, &[]).await;
     let volume = record.disks[0].volume;
-    for arrives_first in [false, true] {
-        let go = MoveInstance { id, machine: Some("host-2"), patience_s: 0, mode: MoveMode::Unspecified };
-        let InstanceRecord { generation, epoch, .. } = edit(&editor, "shop", &go).await.unwrap();
-        edit(&editor, "shop", &CountCopy { id: volume, machine: "host-1", copy: Some("host-2") })
+    for completes_first in [false, true] {
+        let move_to = MoveInstance { id, node: Some("host-2"), timeout_s: 0, mode: MoveMode::Unspecified };
+        let InstanceRecord { generation, epoch, .. } = edit(&editor, "shop", &move_to).await.unwrap();
+        edit(&editor, "shop", &SetInSyncReplica { id: volume, node: "host-1", replica: Some("host-2") })
             .await
             .unwrap();
-        let arrive = ArriveInstance {
-            id,
-            machine: "host-1",
-            is_clean: false,
-            generation,
-            migration: Some(Uuid::now_v7()),
-        };
-        if arrives_first {
-            edit(&editor, "shop", &arrive).await.unwrap();
+        let complete =
+            CompleteMove { id, node: "host-1", is_clean: false, generation, migration: Some(Uuid::now_v7()) };
+        if completes_first {
+            edit(&editor, "shop", &complete).await.unwrap();
         }
-        let stays =
-            edit(&editor, "shop", &RollBack { id, epoch, generation, failed: Failed::Move, why: "lost" })
-                .await
-                .unwrap();
-        edit(&editor, "shop", &arrive).await.unwrap();
-        let now: InstanceRecord = editor.get(Kind::Instance, "shop", id).await.unwrap().record;
-        assert_eq!((stays, now.machine == "host-1"), (!arrives_first, !arrives_first));
-        assert_eq!((now.destination, now.migration), (None, arrive.migration.filter(|_| arrives_first)));
+        let is_on_source = edit(
+            &editor,
+            "shop",
+            &RollBack { id, epoch, generation, failed: FailedChange::Move, reason: "lost" },
+        )
+        .await
+        .unwrap();
+        edit(&editor, "shop", &complete).await.unwrap();
+        let current: InstanceRecord = editor.get(Kind::Instance, "shop", id).await.unwrap().record;
+        assert_eq!((is_on_source, current.machine == "host-1"), (!completes_first, !completes_first));
+        assert_eq!(
+            (current.destination, current.migration),
+            (None, complete.migration.filter(|_| completes_first))
+        );
     }
 }

@@ -1,31 +1,32 @@
-//! A program for guests that have none that could do this: it gives the kernel the time and randomness, and has it make all random numbers of that from
-//! now on. Linux shares the state of its random numbers among clones, and does not notice by itself that it was cloned.
+//! A minimal executable that sets a clone's clock and reseeds its kernel's random number generator, since
+//! guests may have no tool for this. Linux does not detect cloning, so all clones would otherwise generate
+//! the same random numbers.
 
-/// What the program reads: the time (`struct timespec`), and randomness with the kernel's words before it (`struct rand_pool_info`).
+/// The size of the program's input: a `struct timespec`, then a `struct rand_pool_info` with its entropy.
 pub(super) const MESSAGE_BYTES: usize = 88;
 const RANDOM_BYTES: usize = 64;
 
-/// The program. It ends with 99 if there is nothing to read, and with 0 if all is well.
+/// The executable. It exits with 0 on success, and with 99 if its input is incomplete.
 #[rustfmt::skip]
 pub(in crate::hypervisor) const PROGRAM: [u8; 249] = [
-    0x7f, 0x45, 0x4c, 0x46, 0x02, 0x01, 0x01, 0x00, // an ELF file, of 64 bits, little-endian
+    0x7f, 0x45, 0x4c, 0x46, 0x02, 0x01, 0x01, 0x00, // ELF, 64-bit, little-endian
     0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-    0x02, 0x00, 0x3e, 0x00, 0x01, 0x00, 0x00, 0x00, // a program for x86-64
-    0x78, 0x00, 0x40, 0x00, 0x00, 0x00, 0x00, 0x00, // that begins at 0x400078
-    0x40, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, // its only segment is described behind this
+    0x02, 0x00, 0x3e, 0x00, 0x01, 0x00, 0x00, 0x00, // x86-64 executable
+    0x78, 0x00, 0x40, 0x00, 0x00, 0x00, 0x00, 0x00, // entry point 0x400078
+    0x40, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, // offset of the only program header
     0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
     0x00, 0x00, 0x00, 0x00, 0x40, 0x00, 0x38, 0x00,
     0x01, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
-    0x01, 0x00, 0x00, 0x00, 0x05, 0x00, 0x00, 0x00, // a segment that is loaded, to be read and run
-    0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, // from the beginning of the file
-    0x00, 0x00, 0x40, 0x00, 0x00, 0x00, 0x00, 0x00, // to 0x400000
+    0x01, 0x00, 0x00, 0x00, 0x05, 0x00, 0x00, 0x00, // PT_LOAD, readable and executable
+    0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, // file offset 0
+    0x00, 0x00, 0x40, 0x00, 0x00, 0x00, 0x00, 0x00, // load address 0x400000
     0x00, 0x00, 0x40, 0x00, 0x00, 0x00, 0x00, 0x00,
     0xf9, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, // 249 bytes
     0xf9, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
     0x00, 0x10, 0x00, 0x00, 0x00, 0x00, 0x00, 0x00,
     0x48, 0x83, 0xec, 0x58, // sub rsp, 88
     0x31, 0xdb, // xor ebx, ebx
-    // It reads until it has the whole message.
+    // Read until the message is complete.
     0x31, 0xc0, // xor eax, eax: read
     0x31, 0xff, // xor edi, edi
     0x48, 0x8d, 0x34, 0x1c, // lea rsi, [rsp + rbx]
@@ -38,7 +39,7 @@ pub(in crate::hypervisor) const PROGRAM: [u8; 249] = [
     0x01, 0xc3, // add ebx, eax
     0x83, 0xfb, 0x58, // cmp ebx, 88
     0x72, 0xdf, // jb back
-    // It sets the clock. If that cannot be, it goes on.
+    // Set the clock, ignoring errors.
     0xb8, 0xe3, 0x00, 0x00, 0x00, // mov eax, 227: clock_settime
     0x31, 0xff, // xor edi, edi: CLOCK_REALTIME
     0x48, 0x89, 0xe6, // mov rsi, rsp
@@ -59,13 +60,13 @@ pub(in crate::hypervisor) const PROGRAM: [u8; 249] = [
     0x0f, 0x05, // syscall
     0x89, 0xc7, // mov edi, eax
     0xf7, 0xdf, // neg edi
-    // The end.
+    // Exit.
     0xb8, 0x3c, 0x00, 0x00, 0x00, // mov eax, 60: exit
     0x0f, 0x05, // syscall
     0x2f, 0x64, 0x65, 0x76, 0x2f, 0x75, 0x72, 0x61, 0x6e, 0x64, 0x6f, 0x6d, 0x00, // "/dev/urandom"
 ];
 
-/// What the program reads, for this time.
+/// Builds the program's input from the given time and fresh entropy.
 pub(super) fn message(unix_s: i64, ns: i64) -> [u8; MESSAGE_BYTES] {
     let mut message = [0; MESSAGE_BYTES];
     let bits = i32::try_from(RANDOM_BYTES * 8).unwrap_or_default();
@@ -91,25 +92,25 @@ mod tests {
 
     use super::*;
 
-    /// Here, it changes no clock: there is no such time.
+    /// The test passes an invalid time, so the host's clock is not changed.
     #[test]
-    fn program_reads_the_message_and_says_how_it_went() {
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("reseed");
+    fn program_reports_result_in_exit_code() {
+        let dir = tempfile::tempdir().unwrap();
+        let program = dir.path().join("reseed");
         fs::write(&program, PROGRAM).unwrap();
         fs::set_permissions(&program, Permissions::from_mode(0o700)).unwrap();
-        let run = |read: &[u8]| {
+        let run = |data: &[u8]| {
             let mut input: File = tempfile::tempfile().unwrap();
-            input.write_all(read).unwrap();
+            input.write_all(data).unwrap();
             input.rewind().unwrap();
             Command::new(&program).stdin(input).status().unwrap().code().unwrap()
         };
-        let whole = message(0, -1);
-        assert_eq!((run(b""), run(&whole[..MESSAGE_BYTES - 1])), (99, 99));
-        // Only root may do that, and not in every container.
-        let told = run(&whole);
-        assert!(told == 0 || told == nix::libc::EPERM, "{told}");
-        println!("as user {}, it says {told}", geteuid());
-        assert_ne!(whole[24..], message(0, -1)[24..]);
+        let complete = message(0, -1);
+        assert_eq!((run(b""), run(&complete[..MESSAGE_BYTES - 1])), (99, 99));
+        // Reseeding requires root, and is denied in some containers.
+        let exit_code = run(&complete);
+        assert!(exit_code == 0 || exit_code == nix::libc::EPERM, "{exit_code}");
+        println!("as user {}, the exit code is {exit_code}", geteuid());
+        assert_ne!(complete[24..], message(0, -1)[24..]);
     }
 }

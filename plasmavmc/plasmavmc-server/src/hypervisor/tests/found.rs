@@ -1,4 +1,4 @@
-//! Guests that another process finds, and those that end only for a reason.
+//! Tests that adoption and lease enforcement never kill a guest needlessly.
 
 use nix::{
     sys::signal::{Signal, kill},
@@ -8,38 +8,37 @@ use tokio::time;
 
 use super::*;
 
-/// The number of a guest's own process.
-fn process(id: Uuid) -> Pid {
-    let numbers = fs::read_dir("/proc").unwrap().filter_map(|entry| {
+fn qemu_pid(id: Uuid) -> Pid {
+    let pids = fs::read_dir("/proc").unwrap().filter_map(|entry| {
         let path = entry.unwrap().path();
         let line = fs::read_to_string(path.join("cmdline")).ok()?;
-        let number = path.file_name()?.to_str()?.parse().ok()?;
-        (line.starts_with("qemu-system") && line.contains(&id.to_string())).then_some(number)
+        let pid = path.file_name()?.to_str()?.parse().ok()?;
+        (line.starts_with("qemu-system") && line.contains(&id.to_string())).then_some(pid)
     });
-    Pid::from_raw(numbers.last().unwrap())
+    Pid::from_raw(pids.last().unwrap())
 }
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
-    let site = Site::new().await;
-    let order = examples::order();
-    drop(site.hypervisor.start(&order).await.unwrap());
-    let qemu = process(order.id);
-    for wants_end in [false, true] {
+async fn unresponsive_guest_survives_adoption_but_can_be_killed() {
+    let fixture = Fixture::new().await;
+    let spec = examples::guest_spec();
+    drop(fixture.hypervisor.start(&spec).await.unwrap());
+    let qemu = qemu_pid(spec.id);
+    for should_kill in [false, true] {
         kill(qemu, Signal::SIGSTOP).unwrap();
         time::pause();
         for _ in 0..4 {
-            let found = site.hypervisor.adopt(order.id).await;
-            assert!(matches!(found, Err(HypervisorError::Silent(_))), "{found:?}");
+            let result = fixture.hypervisor.adopt(spec.id).await;
+            assert!(matches!(result, Err(HypervisorError::MonitorTimeout(_))), "{result:?}");
         }
         time::resume();
-        if wants_end {
-            site.hypervisor.end(order.id).await.unwrap();
-            assert!(!site.folder(order.id).is_inhabited().unwrap());
+        if should_kill {
+            fixture.hypervisor.kill(spec.id).await.unwrap();
+            assert!(!fixture.guest_dir(spec.id).has_process().unwrap());
         } else {
             kill(qemu, Signal::SIGCONT).unwrap();
-            let guest = site.hypervisor.adopt(order.id).await.unwrap().unwrap();
+            let guest = fixture.hypervisor.adopt(spec.id).await.unwrap().unwrap();
             assert_eq!(guest.activity().await.unwrap(), Activity::Running);
         }
     }
@@ -47,30 +46,30 @@ async fn guest_whose_process_is_busy_runs_on_until_somebody_wants_its_end() {
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn guest_of_a_newer_program_runs_on() {
-    let site = Site::new().await;
-    let order = examples::order();
-    drop(site.hypervisor.start(&order).await.unwrap());
-    let file = site.folder(order.id).file("order.json");
-    let known = fs::read(&file).unwrap();
+async fn guest_of_newer_version_keeps_running() {
+    let fixture = Fixture::new().await;
+    let spec = examples::guest_spec();
+    drop(fixture.hypervisor.start(&spec).await.unwrap());
+    let file = fixture.guest_dir(spec.id).file("order.json");
+    let original = fs::read(&file).unwrap();
     fs::write(&file, r#"{ "order": "of another kind" }"#).unwrap();
-    assert!(matches!(site.hypervisor.adopt(order.id).await, Err(HypervisorError::Foreign)));
-    // Its own program is back.
-    fs::write(&file, known).unwrap();
-    assert!(site.hypervisor.adopt(order.id).await.unwrap().is_some());
+    assert!(matches!(fixture.hypervisor.adopt(spec.id).await, Err(HypervisorError::IncompatibleVersion)));
+    // Simulate upgrading again.
+    fs::write(&file, original).unwrap();
+    assert!(fixture.hypervisor.adopt(spec.id).await.unwrap().is_some());
 }
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn guest_that_needs_no_lease_any_more_does_not_end_with_it() {
-    let site = Site::new().await;
-    let until = since_boot().unwrap() + Duration::from_secs(3_600);
-    site.hypervisor.lease(until).await.unwrap();
-    let order = || GuestSpec { is_leased: true, ..examples::order() };
-    let leased = site.hypervisor.start(&order()).await.unwrap();
-    let released = site.hypervisor.start(&order()).await.unwrap();
-    released.release().unwrap();
-    site.hypervisor.end_leased().await.unwrap();
-    assert_eq!(leased.ended().await, GuestExit::Killed);
+async fn released_guest_survives_lease_loss() {
+    let fixture = Fixture::new().await;
+    let deadline = since_boot().unwrap() + Duration::from_secs(3_600);
+    fixture.hypervisor.write_lease(deadline).await.unwrap();
+    let spec = || GuestSpec { is_leased: true, ..examples::guest_spec() };
+    let leased = fixture.hypervisor.start(&spec()).await.unwrap();
+    let released = fixture.hypervisor.start(&spec()).await.unwrap();
+    released.release_from_lease().unwrap();
+    fixture.hypervisor.kill_leased_guests().await.unwrap();
+    assert_eq!(leased.wait_for_exit().await, GuestExit::Killed);
     assert_eq!(released.activity().await.unwrap(), Activity::Running);
 }

@@ -1,26 +1,27 @@
-//! A guest whose memory is copied to another hypervisor while it runs.
+//! Tests of live migration between two hypervisors.
 
 use super::*;
 use crate::hardware::Hardware;
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn neither_end_of_a_migration_runs_before_it_is_decided() {
-    let (from, to) = (Site::new().await, Site::new().await);
-    let order =
-        GuestSpec { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::order() };
-    let source = from.hypervisor.start(&order).await.unwrap();
+async fn neither_guest_resumes_before_commit_or_cancel() {
+    let from = Fixture::new().await;
+    let to = Fixture::new().await;
+    let spec =
+        GuestSpec { hardware: Some(Hardware::default()), disks: vec![from.disk()], ..examples::guest_spec() };
+    let source = from.hypervisor.start(&spec).await.unwrap();
     for is_committed in [false, true] {
         let mut layout = source.layout().await.unwrap();
-        layout.order().migration = Some(Uuid::now_v7());
-        to.hypervisor.accept_history(order.id, None, b"").await.unwrap();
+        layout.spec_mut().migration = Some(Uuid::now_v7());
+        to.hypervisor.accept_history(spec.id, None, b"").await.unwrap();
         let (target, mut input) = to.hypervisor.start_incoming(layout).await.unwrap();
         tokio::io::copy(&mut source.start_migration().await.unwrap(), &mut input).await.unwrap();
         target.until_loaded().await.unwrap();
         assert_eq!(source.migration_progress().await.unwrap(), None);
         source.mark_departing().unwrap();
         for guest in [&source, &target] {
-            assert!(matches!(guest.resume().await, Err(HypervisorError::Elsewhere)));
+            assert!(matches!(guest.resume().await, Err(HypervisorError::MayRunElsewhere)));
         }
         if is_committed {
             target.activate().await.unwrap();
@@ -28,8 +29,8 @@ async fn neither_end_of_a_migration_runs_before_it_is_decided() {
             source.cancel_migration().await.unwrap();
             source.resume().await.unwrap();
         }
-        for (guest, runs) in [(&source, !is_committed), (&target, is_committed)] {
-            assert_eq!(guest.activity().await.unwrap() == Activity::Running, runs);
+        for (guest, should_run) in [(&source, !is_committed), (&target, is_committed)] {
+            assert_eq!(guest.activity().await.unwrap() == Activity::Running, should_run);
         }
     }
 }

@@ -1,48 +1,49 @@
-//! Guests that go on from another one. Nobody waits in them, as there is no system.
+//! Tests of cloning from a template. The guests have no operating system, so the identity handshake is
+//! skipped.
 
 use super::*;
 
-impl Site {
-    /// Keeps a guest as a template.
-    async fn template(&self, order: &GuestSpec) -> Template {
-        let memory = memory::blank(u64::from(order.memory_mib) << 20).unwrap();
-        let given = Memory { file: memory.try_clone().unwrap(), is_given: true };
-        let guest = self.hypervisor.begin(order, Some(given)).await.unwrap();
-        let place = self.place.path().join("template");
-        folder::private(&place).unwrap();
-        assert!(self.hypervisor.template(order, &place).await.unwrap().is_none());
-        self.hypervisor.keep(&guest, memory, &place).await.unwrap();
-        self.hypervisor.template(order, &place).await.unwrap().unwrap()
+impl Fixture {
+    /// Starts a guest and saves it as a template.
+    async fn template(&self, spec: &GuestSpec) -> Template {
+        let memory = memory::create_memfd(u64::from(spec.memory_mib) << 20).unwrap();
+        let shared = Memory { file: memory.try_clone().unwrap(), is_template: true };
+        let guest = self.hypervisor.start_with_memory(spec, Some(shared)).await.unwrap();
+        let dir = self.temp_dir.path().join("template");
+        folder::create_private_dir(&dir).unwrap();
+        assert!(self.hypervisor.load_template(spec, &dir).await.unwrap().is_none());
+        self.hypervisor.save_template(&guest, memory, &dir).await.unwrap();
+        self.hypervisor.load_template(spec, &dir).await.unwrap().unwrap()
     }
 }
 
 #[tokio::test]
 #[ignore = "needs root, qemu-system-x86_64, qemu-img"]
-async fn clone_goes_on_and_is_found_by_nobody_before_it_has_secrets_of_its_own() {
-    let site = Site::new().await;
-    let order = GuestSpec { disks: vec![site.disk()], ..examples::order() };
-    let template = site.template(&order).await;
-    let clone = GuestSpec { id: Uuid::now_v7(), disks: vec![site.disk()], ..order.clone() };
-    assert!(site.hypervisor.is_new(clone.id).unwrap());
-    assert!(site.hypervisor.fits(&clone, &template).unwrap());
-    let guest = site.hypervisor.begin(&clone, Some(template.memory().unwrap())).await.unwrap();
-    guest.monitor().load(template.state().unwrap()).await.unwrap();
+async fn uninitialized_clone_resumes_but_is_not_adopted() {
+    let fixture = Fixture::new().await;
+    let spec = GuestSpec { disks: vec![fixture.disk()], ..examples::guest_spec() };
+    let template = fixture.template(&spec).await;
+    let clone = GuestSpec { id: Uuid::now_v7(), disks: vec![fixture.disk()], ..spec.clone() };
+    assert!(fixture.hypervisor.is_new(clone.id).unwrap());
+    assert!(fixture.hypervisor.is_compatible(&clone, &template).unwrap());
+    let guest = fixture.hypervisor.start_with_memory(&clone, Some(template.memory().unwrap())).await.unwrap();
+    guest.monitor().load_device_state(template.state().unwrap()).await.unwrap();
     assert_eq!(guest.activity().await.unwrap(), Activity::Paused);
-    guest.add_disk(&site.disk()).await.unwrap();
+    guest.add_disk(&fixture.disk()).await.unwrap();
     guest.resume().await.unwrap();
     assert_eq!(guest.activity().await.unwrap(), Activity::Running);
-    assert!(!site.hypervisor.is_new(clone.id).unwrap());
+    assert!(!fixture.hypervisor.is_new(clone.id).unwrap());
 
-    // Another process ends it.
-    assert!(site.hypervisor.adopt(clone.id).await.unwrap().is_none());
-    assert_eq!(guest.ended().await, GuestExit::Killed);
-    // It can only boot now, and so could one that is larger than the template.
-    assert!(site.hypervisor.start_from(&clone, &template).await.unwrap().is_none());
-    // QEMU listens to one process at a time.
-    drop(site.hypervisor.start(&clone).await.unwrap());
-    let guest = site.hypervisor.adopt(clone.id).await.unwrap().unwrap();
-    guest.switch_off().await.unwrap();
+    // Adoption kills the clone.
+    assert!(fixture.hypervisor.adopt(clone.id).await.unwrap().is_none());
+    assert_eq!(guest.wait_for_exit().await, GuestExit::Killed);
+    // A guest that has run before must boot normally, as must one that differs from the template.
+    assert!(fixture.hypervisor.start_clone(&clone, &template).await.unwrap().is_none());
+    // Drop the handle, because QEMU accepts only one QMP connection.
+    drop(fixture.hypervisor.start(&clone).await.unwrap());
+    let guest = fixture.hypervisor.adopt(clone.id).await.unwrap().unwrap();
+    guest.power_off().await.unwrap();
     for other in [GuestSpec { memory_mib: 128, ..clone.clone() }, GuestSpec { disks: Vec::new(), ..clone }] {
-        assert!(!site.hypervisor.fits(&other, &template).unwrap());
+        assert!(!fixture.hypervisor.is_compatible(&other, &template).unwrap());
     }
 }

@@ -1,4 +1,4 @@
-//! As much of S3 as images need, in this process. It breaks answers off, if it is told to.
+//! A minimal in-process S3 server for image tests, which can truncate its responses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,19 +13,19 @@ use photon_runtime::Secret;
 use crate::ImagesConfig;
 
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct S3State {
     buckets: BTreeSet<String>,
-    /// By their paths.
+    /// Object contents by path.
     pub(super) objects: BTreeMap<String, Vec<u8>>,
-    /// Of uploads that have not ended, by paths and numbers.
+    /// The parts of unfinished uploads, by path and part number.
     pub(super) parts: BTreeMap<(String, u32), Vec<u8>>,
-    /// How often an object was read.
+    /// The number of successful GET requests.
     pub(super) reads: usize,
-    /// Most bytes of an answer.
-    pub(super) breaks_off_after: Option<usize>,
+    /// Truncates GET response bodies to this many bytes.
+    pub(super) truncate_after: Option<usize>,
 }
 
-/// A request, whose data is read.
+/// A parsed request with its body.
 struct Request {
     method: String,
     path: String,
@@ -34,8 +34,8 @@ struct Request {
     data: Vec<u8>,
 }
 
-/// Begins to serve, until the process ends.
-pub(super) fn serve() -> (ImagesConfig, Arc<Mutex<Kept>>) {
+/// Starts a server that runs until the process exits.
+pub(super) fn serve() -> (ImagesConfig, Arc<Mutex<S3State>>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = ImagesConfig {
         endpoint: format!("http://{}", listener.local_addr().unwrap()),
@@ -43,42 +43,45 @@ pub(super) fn serve() -> (ImagesConfig, Arc<Mutex<Kept>>) {
         secret_key: Secret::new("secret"),
         ..ImagesConfig::default()
     };
-    let kept = Arc::<Mutex<Kept>>::default();
-    let own = Arc::clone(&kept);
+    let state = Arc::<Mutex<S3State>>::default();
+    let server_state = Arc::clone(&state);
     thread::spawn(move || {
         for stream in listener.incoming() {
-            let own = Arc::clone(&own);
-            thread::spawn(move || answer(&own, &mut stream.unwrap()));
+            let server_state = Arc::clone(&server_state);
+            thread::spawn(move || serve_connection(&server_state, &mut stream.unwrap()));
         }
     });
-    (config, kept)
+    (config, state)
 }
 
-/// Answers one request, and closes the connection.
-fn answer(kept: &Mutex<Kept>, stream: &mut TcpStream) {
-    let Some(request) = read(stream) else { return };
-    let (status, headers, mut body) = kept.lock().unwrap().answer(request);
+/// Serves one request, after which the connection is closed.
+fn serve_connection(state: &Mutex<S3State>, stream: &mut TcpStream) {
+    let Some(request) = read_request(stream) else { return };
+    let (status, headers, mut body) = state.lock().unwrap().handle(request);
     let length = body.len();
-    if let Some(most) = kept.lock().unwrap().breaks_off_after.filter(|_| status == 206) {
-        body.truncate(most);
+    if let Some(bytes_max) = state.lock().unwrap().truncate_after.filter(|_| status == 206) {
+        body.truncate(bytes_max);
     }
     let head =
         format!("HTTP/1.1 {status} -\r\n{headers}connection: close\r\ncontent-length: {length}\r\n\r\n");
-    // Whoever has heard enough is gone.
+    // The client may already have disconnected.
     drop(stream.write_all(&[head.as_bytes(), &body].concat()));
 }
 
-fn read(stream: &mut TcpStream) -> Option<Request> {
+fn read_request(stream: &mut TcpStream) -> Option<Request> {
     let mut stream = BufReader::new(stream);
-    let (mut first, mut length, mut range, mut is_framed) = (String::new(), 0, None, false);
-    stream.read_line(&mut first).ok()?;
+    let mut request_line = String::new();
+    let mut length = 0;
+    let mut range = None;
+    let mut is_chunked = false;
+    stream.read_line(&mut request_line).ok()?;
     loop {
         let mut line = String::new();
         stream.read_line(&mut line).ok()?;
         let Some((name, value)) = line.trim().split_once(": ") else { break };
         match name.to_ascii_lowercase().as_str() {
             "content-length" => length = value.parse().ok()?,
-            "content-encoding" => is_framed = value.contains("aws-chunked"),
+            "content-encoding" => is_chunked = value.contains("aws-chunked"),
             "range" => {
                 let (from, to) = value.strip_prefix("bytes=")?.split_once('-')?;
                 range = Some((from.parse().ok()?, to.parse::<usize>().ok()? + 1));
@@ -88,19 +91,20 @@ fn read(stream: &mut TcpStream) -> Option<Request> {
     }
     let mut data = vec![0; length];
     stream.read_exact(&mut data).ok()?;
-    if is_framed {
-        let begin = data.iter().position(|byte| *byte == b'\n')? + 1;
-        let bytes = usize::from_str_radix(std::str::from_utf8(&data[..begin]).ok()?.trim(), 16).ok()?;
-        data = data[begin..begin + bytes].to_vec();
+    if is_chunked {
+        let start = data.iter().position(|byte| *byte == b'\n')? + 1;
+        let bytes = usize::from_str_radix(std::str::from_utf8(&data[..start]).ok()?.trim(), 16).ok()?;
+        data = data[start..start + bytes].to_vec();
     }
-    let mut words = first.split(' ');
-    let (method, target) = (words.next()?.to_owned(), words.next()?);
+    let mut fields = request_line.split(' ');
+    let method = fields.next()?.to_owned();
+    let target = fields.next()?;
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     Some(Request { method, path: path.to_owned(), query: query.to_owned(), range, data })
 }
 
-impl Kept {
-    fn answer(&mut self, request: Request) -> (u16, String, Vec<u8>) {
+impl S3State {
+    fn handle(&mut self, request: Request) -> (u16, String, Vec<u8>) {
         let Request { method, path, query, range, data } = request;
         let xml = |text: &str| (200, String::new(), text.as_bytes().to_vec());
         let bucket = path.split('/').nth(1).unwrap_or_default().to_owned();
@@ -119,12 +123,13 @@ impl Kept {
             }
             ("POST", _) if query.starts_with("uploads") => xml("<Begun><UploadId>1</UploadId></Begun>"),
             ("POST", _) => {
-                let parts: Vec<_> = self.parts.extract_if(.., |(of, _), _| *of == path).collect();
+                let parts: Vec<_> =
+                    self.parts.extract_if(.., |(part_path, _), _| *part_path == path).collect();
                 self.objects.insert(path, parts.into_iter().flat_map(|(_, data)| data).collect());
                 xml("<Ended/>")
             }
             ("DELETE", _) => {
-                self.parts.retain(|(of, _), _| *of != path);
+                self.parts.retain(|(part_path, _), _| *part_path != path);
                 self.objects.remove(&path);
                 (204, String::new(), Vec::new())
             }

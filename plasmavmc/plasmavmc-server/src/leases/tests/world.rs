@@ -1,115 +1,115 @@
-//! Three machines, a store and an instance, a tenth of a second at a time. The decisions are the real ones; all else is as simple as it can be.
+//! Simulates three nodes, a store and one instance in steps of 100 ms. The lease logic is the production
+//! code; the rest is a minimal model.
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
 use metadata_store::Version;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use crate::leases::{LeaseAction, LeaseHolder, Observations, WRITE_EVERY};
+use crate::leases::{LeaseAction, LeaseHolder, Observations, RENEW_INTERVAL};
 
-pub(super) const MACHINES: usize = 3;
+pub(super) const NODE_COUNT: usize = 3;
 const TICK: Duration = Duration::from_millis(100);
-/// What the machine's process does not wait longer for.
-const WRITTEN_WITHIN: Duration = Duration::from_secs(2);
-/// A process finds out so late that a guard was stopped.
-const GUARDS_SEEN_EVERY: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the server process takes to notice a stopped guard.
+const GUARD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What can go wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    MachineDies,
-    MachineIsCutOff,
-    ProcessIsStopped,
-    ProcessIsKilled,
-    GuardIsStopped,
-    GuardIsKilled,
-    StoreIsAway,
+    NodeCrashed,
+    NodePartitioned,
+    ProcessStopped,
+    ProcessKilled,
+    GuardStopped,
+    GuardKilled,
+    StoreUnavailable,
 }
 
 #[derive(Debug)]
 pub(super) struct World {
     now: Duration,
-    /// From then on, all writes are quick.
-    calm_from: Duration,
-    dice: StdRng,
+    /// Writes sent after this time are never delayed.
+    delays_end_at: Duration,
+    rng: StdRng,
     store: Store,
-    machines: [Machine; MACHINES],
+    nodes: [Node; NODE_COUNT],
     starts: usize,
 }
 
 #[derive(Debug, Default)]
 struct Store {
-    away_until: Duration,
+    unavailable_until: Duration,
     revision: u64,
-    /// By their machines: the version, and who has it.
+    /// The version and owner of each node's lease.
     leases: BTreeMap<usize, (Version, usize)>,
-    /// Where the instance is.
-    home: usize,
+    /// The node that the instance is assigned to.
+    assigned_node: usize,
 }
 
 #[derive(Debug, Default)]
-struct Machine {
+struct Node {
     dead_until: Duration,
-    cut_until: Duration,
-    /// It is stopped, or there is none.
-    process_until: Duration,
-    tenure: LeaseHolder,
-    sightings: Observations,
-    /// When it does the next thing for its lease.
-    next_at: Duration,
-    writing: Vec<Write>,
-    runs: bool,
+    partitioned_until: Duration,
+    /// The server process is stopped or dead until this time.
+    process_down_until: Duration,
+    holder: LeaseHolder,
+    observations: Observations,
+    /// When the next lease action is due.
+    next_action_at: Duration,
+    pending_writes: Vec<Write>,
+    is_guest_running: bool,
     guard_stopped_at: Option<Duration>,
-    /// What guards read.
-    until: Duration,
+    /// The lease expiry as the guard sees it.
+    guard_deadline: Duration,
 }
 
-/// A write that is under way.
+/// An in-flight lease write.
 #[derive(Debug)]
 struct Write {
-    began: Duration,
+    started_at: Duration,
     expected: Version,
     arrives_at: Duration,
-    answered_at: Duration,
+    response_at: Duration,
     outcome: Option<Option<Version>>,
-    /// Nobody waits for it any more.
-    is_given_up: bool,
+    /// The sender no longer waits for the response.
+    is_detached: bool,
 }
 
 impl Fault {
-    pub(super) fn any(dice: &mut StdRng) -> Self {
+    pub(super) fn random(rng: &mut StdRng) -> Self {
         let all = [
-            Self::MachineDies,
-            Self::MachineIsCutOff,
-            Self::ProcessIsStopped,
-            Self::ProcessIsKilled,
-            Self::GuardIsStopped,
-            Self::GuardIsKilled,
-            Self::StoreIsAway,
+            Self::NodeCrashed,
+            Self::NodePartitioned,
+            Self::ProcessStopped,
+            Self::ProcessKilled,
+            Self::GuardStopped,
+            Self::GuardKilled,
+            Self::StoreUnavailable,
         ];
-        all[dice.random_range(0..all.len())]
+        all[rng.random_range(0..all.len())]
     }
 }
 
 impl Store {
-    fn lease(&self, machine: usize) -> (Version, Option<usize>) {
-        self.leases.get(&machine).map_or((Version::ABSENT, None), |(version, owner)| (*version, Some(*owner)))
+    fn lease(&self, node: usize) -> (Version, Option<usize>) {
+        self.leases.get(&node).map_or((Version::ABSENT, None), |(version, owner)| (*version, Some(*owner)))
     }
 
-    /// Writes a lease, if it is at this version still.
-    fn write(&mut self, machine: usize, owner: usize, expected: Version) -> Option<Version> {
-        (self.lease(machine).0 == expected).then(|| {
+    /// Writes a lease if it is still at the `expected` version.
+    fn write(&mut self, node: usize, owner: usize, expected: Version) -> Option<Version> {
+        (self.lease(node).0 == expected).then(|| {
             self.revision += 1;
-            self.leases.insert(machine, (Version(self.revision), owner));
+            self.leases.insert(node, (Version(self.revision), owner));
             Version(self.revision)
         })
     }
 }
 
 impl World {
-    pub(super) fn new(seed: u64, calm_from: Duration) -> Self {
-        let (dice, machines) = (StdRng::seed_from_u64(!seed), <[Machine; MACHINES]>::default());
-        Self { now: Duration::ZERO, calm_from, dice, store: Store::default(), machines, starts: 0 }
+    pub(super) fn new(seed: u64, delays_end_at: Duration) -> Self {
+        let rng = StdRng::seed_from_u64(!seed);
+        let nodes = <[Node; NODE_COUNT]>::default();
+        Self { now: Duration::ZERO, delays_end_at, rng, store: Store::default(), nodes, starts: 0 }
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -120,169 +120,185 @@ impl World {
         self.starts
     }
 
-    /// The machines at which the instance runs.
+    /// Returns the nodes on which the instance is running.
     pub(super) fn running(&self) -> Vec<usize> {
-        (0..MACHINES).filter(|machine| self.machines[*machine].runs).collect()
+        (0..NODE_COUNT).filter(|node| self.nodes[*node].is_guest_running).collect()
     }
 
-    /// Something fails for so long. Nothing is promised for a guard that is stopped while the process is as well.
-    pub(super) fn fail(&mut self, fault: Fault, machine: usize, lasts: Duration) {
-        let (now, until) = (self.now, self.now + lasts);
-        let machine = &mut self.machines[machine];
-        let has_process = machine.process_until <= now && machine.dead_until <= now;
+    /// Injects a fault for the given duration. Leases give no guarantee if the guard and the server process
+    /// are both stopped, so that combination is skipped.
+    pub(super) fn inject_fault(&mut self, fault: Fault, node: usize, duration: Duration) {
+        let now = self.now;
+        let until = self.now + duration;
+        let node = &mut self.nodes[node];
+        let has_process = node.process_down_until <= now && node.dead_until <= now;
         match fault {
-            Fault::MachineDies => {
-                machine.writing.iter_mut().for_each(|write| write.is_given_up = true);
-                let (cut_until, writing) = (machine.cut_until, mem::take(&mut machine.writing));
-                let dead = Machine { dead_until: until, next_at: until, ..Machine::default() };
-                *machine = Machine { cut_until, writing, ..dead };
+            Fault::NodeCrashed => {
+                node.pending_writes.iter_mut().for_each(|write| write.is_detached = true);
+                let partitioned_until = node.partitioned_until;
+                let pending_writes = mem::take(&mut node.pending_writes);
+                let dead = Node { dead_until: until, next_action_at: until, ..Node::default() };
+                *node = Node { partitioned_until, pending_writes, ..dead };
             }
-            Fault::MachineIsCutOff => machine.cut_until = until,
-            Fault::ProcessIsStopped if machine.guard_stopped_at.is_none() => machine.process_until = until,
-            Fault::ProcessIsKilled if machine.guard_stopped_at.is_none() => {
-                machine.process_until = until;
-                (machine.tenure, machine.sightings) = (LeaseHolder::default(), Observations::default());
-                machine.writing.iter_mut().for_each(|write| write.is_given_up = true);
+            Fault::NodePartitioned => node.partitioned_until = until,
+            Fault::ProcessStopped if node.guard_stopped_at.is_none() => node.process_down_until = until,
+            Fault::ProcessKilled if node.guard_stopped_at.is_none() => {
+                node.process_down_until = until;
+                node.holder = LeaseHolder::default();
+                node.observations = Observations::default();
+                node.pending_writes.iter_mut().for_each(|write| write.is_detached = true);
             }
-            Fault::GuardIsStopped if machine.runs && has_process => machine.guard_stopped_at = Some(now),
-            // The kernel ends its guest.
-            Fault::GuardIsKilled => machine.runs = false,
-            Fault::StoreIsAway => self.store.away_until = until,
+            Fault::GuardStopped if node.is_guest_running && has_process => node.guard_stopped_at = Some(now),
+            // The kernel kills a guest when its guard dies.
+            Fault::GuardKilled => node.is_guest_running = false,
+            Fault::StoreUnavailable => self.store.unavailable_until = until,
             _ => {}
         }
     }
 
     pub(super) fn tick(&mut self) {
         self.now += TICK;
-        for index in 0..MACHINES {
-            self.deliver(index);
-            let (now, machine) = (self.now, &mut self.machines[index]);
-            if machine.dead_until > now {
+        for index in 0..NODE_COUNT {
+            self.deliver_writes(index);
+            let now = self.now;
+            let node = &mut self.nodes[index];
+            if node.dead_until > now {
                 continue;
             }
-            if machine.guard_stopped_at.is_none() && now >= machine.until {
-                machine.runs = false;
+            if node.guard_stopped_at.is_none() && now >= node.guard_deadline {
+                node.is_guest_running = false;
             }
-            if machine.process_until > now {
+            if node.process_down_until > now {
                 continue;
             }
-            if machine.guard_stopped_at.is_some_and(|at| now >= at + GUARDS_SEEN_EVERY) {
-                (machine.runs, machine.guard_stopped_at) = (false, None);
+            if node.guard_stopped_at.is_some_and(|at| now >= at + GUARD_CHECK_INTERVAL) {
+                node.is_guest_running = false;
+                node.guard_stopped_at = None;
             }
-            let hears = machine.cut_until <= now && self.store.away_until <= now;
-            self.hear_answers(index, hears);
-            self.tend(index, hears);
-            self.watch_others(index, hears);
-            if hears {
+            let is_connected = node.partitioned_until <= now && self.store.unavailable_until <= now;
+            self.receive_responses(index, is_connected);
+            self.maintain_lease(index, is_connected);
+            self.watch_other_leases(index, is_connected);
+            if is_connected {
                 self.run_instance(index);
             }
         }
     }
 
-    /// Writes arrive at the store, whatever has become of who has sent them.
-    fn deliver(&mut self, index: usize) {
-        let (now, store) = (self.now, &mut self.store);
-        for write in &mut self.machines[index].writing {
+    /// Delivers due writes to the store, even if the sender has crashed or timed out.
+    fn deliver_writes(&mut self, index: usize) {
+        let now = self.now;
+        let store = &mut self.store;
+        for write in &mut self.nodes[index].pending_writes {
             if write.outcome.is_none() && now >= write.arrives_at {
-                let is_taken = store.away_until <= now;
-                write.outcome = Some(is_taken.then(|| store.write(index, index, write.expected)).flatten());
+                let is_available = store.unavailable_until <= now;
+                write.outcome =
+                    Some(is_available.then(|| store.write(index, index, write.expected)).flatten());
             }
         }
     }
 
-    fn hear_answers(&mut self, index: usize, hears: bool) {
-        let (now, machine) = (self.now, &mut self.machines[index]);
-        for write in &mut machine.writing {
-            if write.is_given_up {
+    fn receive_responses(&mut self, index: usize, is_connected: bool) {
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        for write in &mut node.pending_writes {
+            if write.is_detached {
                 continue;
             }
-            let answer = write.outcome.filter(|_| hears && now >= write.answered_at);
-            match answer {
+            let response = write.outcome.filter(|_| is_connected && now >= write.response_at);
+            match response {
                 Some(Some(version)) => {
-                    machine.tenure.wrote(version, write.began);
-                    (machine.until, machine.next_at) = (machine.tenure.until(), write.began + WRITE_EVERY);
+                    node.holder.on_write(version, write.started_at);
+                    node.guard_deadline = node.holder.expires_at();
+                    node.next_action_at = write.started_at + RENEW_INTERVAL;
                 }
-                Some(None) => machine.tenure.failed(),
-                None if now >= write.began + WRITTEN_WITHIN => machine.tenure.failed(),
+                Some(None) => node.holder.on_write_failure(),
+                None if now >= write.started_at + WRITE_TIMEOUT => node.holder.on_write_failure(),
                 None => continue,
             }
-            write.is_given_up = true;
+            write.is_detached = true;
         }
-        machine.writing.retain(|write| !write.is_given_up || write.outcome.is_none());
+        node.pending_writes.retain(|write| !write.is_detached || write.outcome.is_none());
     }
 
-    /// Does what is next for the machine's own lease.
-    fn tend(&mut self, index: usize, hears: bool) {
-        let (now, machine) = (self.now, &mut self.machines[index]);
-        if now < machine.next_at || machine.writing.iter().any(|write| !write.is_given_up) {
+    /// Performs the next action on the node's own lease.
+    fn maintain_lease(&mut self, index: usize, is_connected: bool) {
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        if now < node.next_action_at || node.pending_writes.iter().any(|write| !write.is_detached) {
             return;
         }
-        match machine.tenure.next() {
-            LeaseAction::Look if hears => {
+        match node.holder.next_action() {
+            LeaseAction::Read if is_connected => {
                 let (version, owner) = self.store.lease(index);
-                machine.tenure.found(version, owner == Some(index));
+                node.holder.on_read(version, owner == Some(index));
             }
-            LeaseAction::Look => {}
-            LeaseAction::EndGuests => {
-                machine.runs = false;
-                machine.tenure.ended_guests();
+            LeaseAction::Read => {}
+            LeaseAction::KillGuests => {
+                node.is_guest_running = false;
+                node.holder.on_guests_killed();
             }
             LeaseAction::Write(expected) => {
-                let is_calm = now >= self.calm_from;
-                let slow = |dice: &mut StdRng| match dice.random_range(0..20) {
-                    0 if !is_calm => Duration::from_millis(dice.random_range(0..12_000)),
+                let delays_ended = now >= self.delays_end_at;
+                let random_delay = |rng: &mut StdRng| match rng.random_range(0..20) {
+                    0 if !delays_ended => Duration::from_millis(rng.random_range(0..12_000)),
                     _ => Duration::ZERO,
                 };
-                // What is sent into nowhere does not arrive within this life.
-                let lost = if hears { Duration::ZERO } else { Duration::from_secs(3_600) };
-                let arrives_at = now + lost + slow(&mut self.dice);
-                let answered_at = arrives_at + slow(&mut self.dice);
-                let (began, outcome, is_given_up) = (now, None, false);
-                machine.writing.push(Write {
-                    began,
+                // A write sent while the store is unreachable does not arrive before the simulation ends.
+                let outage_delay = if is_connected { Duration::ZERO } else { Duration::from_secs(3_600) };
+                let arrives_at = now + outage_delay + random_delay(&mut self.rng);
+                let response_at = arrives_at + random_delay(&mut self.rng);
+                let started_at = now;
+                let outcome = None;
+                let is_detached = false;
+                node.pending_writes.push(Write {
+                    started_at,
                     expected,
                     arrives_at,
-                    answered_at,
+                    response_at,
                     outcome,
-                    is_given_up,
+                    is_detached,
                 });
             }
         }
     }
 
-    fn watch_others(&mut self, index: usize, hears: bool) {
-        let (now, machine) = (self.now, &mut self.machines[index]);
-        if !hears {
-            machine.sightings.begin_anew(now);
+    fn watch_other_leases(&mut self, index: usize, is_connected: bool) {
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        if !is_connected {
+            node.observations.reset_timers(now);
             return;
         }
         for (other, (version, owner)) in self.store.leases.iter().filter(|(other, _)| **other != index) {
             match *owner == index {
-                true => machine.sightings.forget(&other.to_string()),
-                false => machine.sightings.see(&other.to_string(), *version, now),
+                true => node.observations.forget(&other.to_string()),
+                false => node.observations.observe(&other.to_string(), *version, now),
             }
         }
-        for other in machine.sightings.doubtful(now) {
-            let lost: usize = other.parse().unwrap();
-            let (version, _) = self.store.lease(lost);
-            if machine.sightings.confirm(&other, Some(version), now) {
-                self.store.write(lost, index, version);
+        for other in node.observations.suspect_nodes(now) {
+            let suspect: usize = other.parse().unwrap();
+            let (version, _) = self.store.lease(suspect);
+            if node.observations.confirm(&other, Some(version), now) {
+                self.store.write(suspect, index, version);
             }
         }
     }
 
-    /// Moves the instance here from a machine whose lease was taken, and runs it if it is here.
+    /// Reassigns the instance to this node if it took over the previous node's lease, and runs the instance
+    /// if it is assigned here.
     fn run_instance(&mut self, index: usize) {
-        let home = self.store.home;
-        if home != index && self.store.lease(home).1 == Some(index) {
-            self.store.home = index;
-            self.store.leases.remove(&home);
+        let assigned_node = self.store.assigned_node;
+        if assigned_node != index && self.store.lease(assigned_node).1 == Some(index) {
+            self.store.assigned_node = index;
+            self.store.leases.remove(&assigned_node);
         }
-        let (now, machine) = (self.now, &mut self.machines[index]);
-        if self.store.home != index {
-            machine.runs = false;
-        } else if !machine.runs && now < machine.tenure.until() {
-            machine.runs = true;
+        let now = self.now;
+        let node = &mut self.nodes[index];
+        if self.store.assigned_node != index {
+            node.is_guest_running = false;
+        } else if !node.is_guest_running && now < node.holder.expires_at() {
+            node.is_guest_running = true;
             self.starts += 1;
         }
     }

@@ -5,57 +5,68 @@ use uuid::Uuid;
 use super::Job;
 use crate::{
     hypervisor::{Disk, Guest, GuestSpec, HypervisorError},
-    images::Cached,
+    images::CachedImage,
     reconciler::backoff::Failure,
 };
 
 impl Job<'_> {
-    /// Makes a disk of an image. That of a new instance has what its template has changed of the image.
-    pub(super) async fn new_disk(self, id: Uuid, size_bytes: u64, base: &Cached) -> Result<Disk, Failure> {
-        let (instance, volumes, templates) = (self.instance()?, &self.tools.volumes, &self.tools.templates);
+    /// Creates a disk from an image. A new instance's boot disk also gets the changes that its template made
+    /// to the image.
+    pub(super) async fn new_disk(
+        self,
+        id: Uuid,
+        size_bytes: u64,
+        base: &CachedImage,
+    ) -> Result<Disk, Failure> {
+        let instance = self.instance()?;
+        let volumes = &self.services.volumes;
+        let templates = &self.services.templates;
         let record = instance.record();
         let image = record.image.and_then(|image| instance.images.get(&image));
-        let is_first = record.disks.first().is_some_and(|disk| disk.volume == id)
+        let is_new_boot_disk = record.disks.first().is_some_and(|disk| disk.volume == id)
             && image.is_some_and(|image| image.disk_bytes == size_bytes)
             && record.epoch == 1
             && !templates.has_booted(self.id)
-            && !volumes.has(id)?;
-        if let Some(template) = record.template.filter(|_| is_first)
-            && let Some(template) = templates.at_hand(template).await
+            && !volumes.exists(id)?;
+        if let Some(template) = record.template.filter(|_| is_new_boot_disk)
+            && let Some(template) = templates.load(template).await
             && let Some(content) = template.disk()?
         {
-            volumes.fill(id, content, base).await?;
-            templates.begin(self.id, template);
+            volumes.create_from_file(id, content, base).await?;
+            templates.reserve(self.id, template);
         }
-        Ok(volumes.ready(id, size_bytes, Some(base)).await?)
+        Ok(volumes.ensure(id, size_bytes, Some(base)).await?)
     }
 
-    /// Starts the guest. A new one goes on from its template, or boots if that is not here.
-    pub(super) async fn launch(self, order: &GuestSpec) -> Result<Guest, Failure> {
-        let (hypervisor, templates) = (&self.tools.hypervisor, &self.tools.templates);
-        let is_new = order.epoch == 1 && hypervisor.is_new(self.id)?;
-        let wanted = self.instance()?.record().template.filter(|_| is_new);
-        if let Some(wanted) = wanted
-            && let Some(template) = templates.take(self.id, wanted).await
+    /// Starts the guest. A new instance resumes from its template, or boots normally if this node has no copy
+    /// of it.
+    pub(super) async fn launch(self, spec: &GuestSpec) -> Result<Guest, Failure> {
+        let hypervisor = &self.services.hypervisor;
+        let templates = &self.services.templates;
+        let is_new = spec.epoch == 1 && hypervisor.is_new(self.id)?;
+        let template_id = self.instance()?.record().template.filter(|_| is_new);
+        if let Some(template_id) = template_id
+            && let Some(template) = templates.take(self.id, template_id).await
         {
-            let begun = hypervisor.start_from(order, &template).await;
-            if let Ok(Some(guest)) = begun {
+            let result = hypervisor.start_clone(spec, &template).await;
+            if let Ok(Some(guest)) = result {
                 return Ok(guest);
             }
-            if matches!(begun, Ok(None)) {
-                templates.doubt(wanted);
+            if matches!(result, Ok(None)) {
+                templates.invalidate(template_id);
             }
-            let is_off = !matches!(begun, Err(HypervisorError::Runs));
-            if let Some(disk) = order.disks.first().filter(|_disk| is_off && template.has_disk()) {
-                // It has the template's keys, which a guest that boots would keep. Nobody has had it yet.
-                templates.note_boot(self.id, true);
-                self.tools.volumes.begin_anew(disk.id)?;
-                begun?;
-                return Err(Failure::passing("it cannot resume from its template, and boots instead"));
+            let is_off = !matches!(result, Err(HypervisorError::AlreadyRunning));
+            if let Some(disk) = spec.disks.first().filter(|_disk| is_off && template.has_disk()) {
+                // The disk holds the template's keys, which a normal boot would keep. It has not been used
+                // yet, so recreate it.
+                templates.set_booted(self.id, true);
+                self.services.volumes.restart_creation(disk.id)?;
+                result?;
+                return Err(Failure::transient("it cannot resume from its template, and boots instead"));
             }
-            begun?;
+            result?;
         }
-        templates.note_boot(self.id, wanted.is_some());
-        Ok(hypervisor.start(order).await?)
+        templates.set_booted(self.id, template_id.is_some());
+        Ok(hypervisor.start(spec).await?)
     }
 }

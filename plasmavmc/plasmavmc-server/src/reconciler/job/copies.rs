@@ -1,135 +1,147 @@
-//! The copies of an instance's disks at another machine.
+//! Steps that manage the replicas of an instance's disks on another node.
 
 use plasmavmc_proto::v1::OpenCopyRequest;
 use uuid::Uuid;
 
-use super::{Job, changed};
+use super::{Job, state_changed};
 use crate::{
-    editor::{CountCopy, PlaceCopy, Stored},
+    editor::{PlaceReplica, SetInSyncReplica, Stored},
     hypervisor::{MirrorState, MirrorTarget},
     metadata::{keys::Kind, records::VolumeRecord},
-    reconciler::{backoff::Failure, observed::Made, steps::Step},
+    reconciler::{backoff::Failure, observed::StepOutput, steps::Step},
 };
 
 impl Job<'_> {
-    /// Has a copy get all that the guest writes from now on. It is the same as the disk still, so nothing has to be copied.
-    pub(super) async fn join_copy(self, id: Uuid) -> Result<Made, Failure> {
-        let twin = self.instance()?.volumes.get(&id).and_then(|volume| volume.copies.first());
-        let joined = async {
-            let way = self.way(id, twin.ok_or_else(changed)?, false).await?;
-            Ok::<_, Failure>(self.guest()?.join(id, Some(way)).await?)
+    /// Starts mirroring the guest's writes to a replica. The replica is still identical to the disk, so no
+    /// data needs copying.
+    pub(super) async fn attach_replica(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let replica_node = self.instance()?.volumes.get(&id).and_then(|volume| volume.copies.first());
+        let attach = async {
+            let target = self.open_replica(id, replica_node.ok_or_else(state_changed)?, false).await?;
+            Ok::<_, Failure>(self.guest()?.activate_mirror(id, Some(target)).await?)
         };
-        match joined.await {
-            Ok(()) => self.copy(id, true, twin.cloned()).await,
-            Err(Failure { why, .. }) => {
-                tracing::warn!(instance = %self.id, volume = %id, %why, "a disk's copy was abandoned, and will be rebuilt");
-                self.part_copy(id).await
+        match attach.await {
+            Ok(()) => self.replica_output(id, true, replica_node.cloned()).await,
+            Err(Failure { reason, .. }) => {
+                tracing::warn!(instance = %self.id, volume = %id, why = %reason, "a disk's copy was abandoned, and will be rebuilt");
+                self.detach_replica(id).await
             }
         }
     }
 
-    /// Gives a copy up that does not get what the guest writes. Everybody knows that before the guest goes on.
-    pub(super) async fn part_copy(self, id: Uuid) -> Result<Made, Failure> {
-        self.count(id, None).await?;
-        self.guest()?.part(id).await?;
-        self.copy(id, false, None).await
+    /// Detaches a replica that is missing the guest's writes. It is recorded as out of sync before the guest
+    /// continues.
+    pub(super) async fn detach_replica(self, id: Uuid) -> Result<StepOutput, Failure> {
+        self.set_in_sync_replica(id, None).await?;
+        self.guest()?.detach_mirror(id).await?;
+        self.replica_output(id, false, None).await
     }
 
-    /// Gives a disk more room, if it has less. A copy is as large as the disk, or there is none.
-    pub(super) async fn grow_disk(self, id: Uuid) -> Result<Made, Failure> {
-        let (instance, guest) = (self.instance()?, self.guest()?);
-        let bytes = instance.volumes.get(&id).ok_or_else(changed)?.size_bytes;
-        if !guest.lacks_room(id, bytes).await? {
-            return Ok(Made::Done);
+    /// Grows a disk to its recorded size if it is smaller. Detaches the replica first, because both must have
+    /// the same size.
+    pub(super) async fn grow_disk(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let instance = self.instance()?;
+        let guest = self.guest()?;
+        let bytes = instance.volumes.get(&id).ok_or_else(state_changed)?.size_bytes;
+        if !guest.is_disk_smaller_than(id, bytes).await? {
+            return Ok(StepOutput::Done);
         }
-        let is_alone = self.observed.copies.pair(instance, id) == MirrorState::Alone;
-        let made = if is_alone { Made::Done } else { self.part_copy(id).await? };
+        let is_unmirrored = self.observed.replication.mirror_state(instance, id) == MirrorState::Unmirrored;
+        let output = if is_unmirrored { StepOutput::Done } else { self.detach_replica(id).await? };
         guest.grow_disk(id, bytes).await?;
-        Ok(made)
+        Ok(output)
     }
 
-    /// Begins to fill a copy at another machine.
-    pub(super) async fn fill_copy(self, id: Uuid) -> Result<Made, Failure> {
-        let (instance, machine) = (self.instance()?, self.tools.machine.as_str());
-        let others = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
-        let mut twins = others.filter_map(|other| instance.volumes.get(&other)?.twin.as_deref());
-        let near = instance.record().destination.as_deref().or_else(|| twins.next());
-        let change = PlaceCopy { id, machine, near };
-        let (placed, _) = self.tools.editor.edit(instance.project(), &self.tools.author, &change).await?;
-        let twin = placed.twin.ok_or_else(changed)?;
-        let way = self.way(id, &twin, true).await?;
-        self.guest()?.fill(id, way).await?;
-        self.copy(id, false, Some(twin)).await
+    /// Places a replica on another node and starts synchronizing it.
+    pub(super) async fn start_replica_sync(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let instance = self.instance()?;
+        let node = self.services.node.as_str();
+        let other_disks = instance.record().disks.iter().map(|disk| disk.volume).filter(|other| *other != id);
+        let mut replica_nodes = other_disks.filter_map(|other| instance.volumes.get(&other)?.twin.as_deref());
+        let near = instance.record().destination.as_deref().or_else(|| replica_nodes.next());
+        let change = PlaceReplica { id, node, preferred_node: near };
+        let (volume, _) =
+            self.services.editor.edit(instance.project(), &self.services.author, &change).await?;
+        let replica_node = volume.twin.ok_or_else(state_changed)?;
+        let target = self.open_replica(id, &replica_node, true).await?;
+        self.guest()?.start_mirror_sync(id, target).await?;
+        self.replica_output(id, false, Some(replica_node)).await
     }
 
-    /// Has a copy count that was filled.
-    pub(super) async fn count_copy(self, id: Uuid) -> Result<Made, Failure> {
-        let twin = self.instance()?.volumes.get(&id).and_then(|volume| volume.twin.clone());
-        // An earlier attempt may have come any way, and what counts already must not be taken apart.
-        match self.guest()?.pairs().await?.get(&id) {
-            Some(MirrorState::Filled) => self.guest()?.join(id, None).await?,
-            Some(MirrorState::Joined) => {}
-            _ => return Err(changed()),
+    /// Activates a fully synchronized replica and records it as in sync.
+    pub(super) async fn finish_replica_sync(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let replica_node = self.instance()?.volumes.get(&id).and_then(|volume| volume.twin.clone());
+        // An earlier attempt may have stopped at any point, and a mirror that is already active must not be
+        // torn down.
+        match self.guest()?.mirror_states().await?.get(&id) {
+            Some(MirrorState::Synced) => self.guest()?.activate_mirror(id, None).await?,
+            Some(MirrorState::Active) => {}
+            _ => return Err(state_changed()),
         }
-        self.count(id, twin.as_deref()).await?;
-        self.copy(id, true, twin).await
+        self.set_in_sync_replica(id, replica_node.as_deref()).await?;
+        self.replica_output(id, true, replica_node).await
     }
 
-    /// Makes sure that it is known whether the copies of all disks count, before a guest begins or goes on: what it writes has to get there, or they do
-    /// not any more. The copy of the records may be older than what was said last.
-    pub(super) async fn ensure_counts_are_known(self) -> Result<(), Failure> {
+    /// Checks the cached in-sync status of every replica against the store, because the cache may lag behind
+    /// the last commit. Call this before a guest starts or resumes: each in-sync replica must receive its
+    /// writes or be marked out of sync.
+    pub(super) async fn verify_replica_status(self) -> Result<(), Failure> {
         let instance = self.instance()?;
         for (id, volume) in &instance.volumes {
             if !instance.record().recovers && volume.twin.is_none() {
                 continue;
             }
             let stored: Stored<VolumeRecord> =
-                self.tools.editor.get(Kind::Volume, instance.project(), *id).await?;
-            if stored.record.copies.is_empty() == self.observed.copies.counts(instance, *id) {
-                return Err(changed());
+                self.services.editor.get(Kind::Volume, instance.project(), *id).await?;
+            if stored.record.copies.is_empty() == self.observed.replication.is_in_sync(instance, *id) {
+                return Err(state_changed());
             }
         }
         Ok(())
     }
 
-    /// Says which machine has a copy of a volume with all that is acknowledged, if any has.
-    pub(super) async fn count(self, id: Uuid, copy: Option<&str>) -> Result<(), Failure> {
-        let change = CountCopy { id, machine: &self.tools.machine, copy };
-        self.tools.editor.edit(self.instance()?.project(), &self.tools.author, &change).await?;
+    /// Records which node, if any, has a replica with all acknowledged writes to the volume.
+    pub(super) async fn set_in_sync_replica(self, id: Uuid, copy: Option<&str>) -> Result<(), Failure> {
+        let change = SetInSyncReplica { id, node: &self.services.node, replica: copy };
+        self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
         Ok(())
     }
 
-    /// Has another machine close its copy of a volume that nobody uses any more. If that does not answer, the copy stays open until it is deleted, or
-    /// opened for somebody else.
-    pub(super) async fn close_copy(self, id: Uuid) -> Result<(), Failure> {
+    /// Closes the remote replica of a volume that is no longer in use. If its node is unreachable, the
+    /// replica stays open until it is deleted or reopened.
+    pub(super) async fn close_replica(self, id: Uuid) -> Result<(), Failure> {
         let volume = self.instance()?.volumes.get(&id);
-        let Some(twin) = volume.and_then(|volume| volume.twin.as_deref()) else { return Ok(()) };
-        if let Err(status) = self.tools.ways.close(twin, id.to_string()).await {
-            tracing::info!(volume = %id, machine = twin, why = status.message(), "the copy of a volume stays open for a while");
+        let Some(replica_node) = volume.and_then(|volume| volume.twin.as_deref()) else { return Ok(()) };
+        if let Err(status) = self.services.tunnels.close(replica_node, id.to_string()).await {
+            tracing::info!(volume = %id, machine = replica_node, why = status.message(), "the copy of a volume stays open for a while");
         }
         Ok(())
     }
 
-    /// Opens the way to a copy, and closes it for all who had one before.
-    async fn way(self, id: Uuid, twin: &str, is_new: bool) -> Result<MirrorTarget, Failure> {
+    /// Opens a connection to a replica, which disconnects all earlier writers.
+    async fn open_replica(self, id: Uuid, replica_node: &str, is_new: bool) -> Result<MirrorTarget, Failure> {
+        let record = self.instance()?.record();
+        let send_snapshots = Step::SendSnapshots(id, record.generation);
         let request = OpenCopyRequest {
             volume_id: id.to_string(),
             instance_id: self.id.to_string(),
-            epoch: self.instance()?.record().epoch,
-            machine: self.tools.machine.clone(),
+            epoch: record.epoch,
+            machine: self.services.node.clone(),
             key: Vec::new(),
             is_new,
-            keeps_snapshots: self
-                .observed
-                .done
-                .contains(&Step::SendSnapshots(id, self.instance()?.record().generation)),
+            keeps_snapshots: self.observed.completed_steps.contains(&send_snapshots),
         };
-        Ok(self.tools.ways.open(twin, request).await?)
+        Ok(self.services.tunnels.open(replica_node, request).await?)
     }
 
-    /// How the copy of a disk is doing after all that.
-    async fn copy(self, id: Uuid, counts: bool, machine: Option<String>) -> Result<Made, Failure> {
-        let pairs = self.guest()?.pairs().await?;
-        Ok(Made::Copy { id, is_at: (counts, machine), pairs })
+    /// Builds the output of a replication step, including the current mirror states.
+    async fn replica_output(
+        self,
+        id: Uuid,
+        is_in_sync: bool,
+        node: Option<String>,
+    ) -> Result<StepOutput, Failure> {
+        let mirrors = self.guest()?.mirror_states().await?;
+        Ok(StepOutput::Replica { id, status: (is_in_sync, node), mirrors })
     }
 }

@@ -1,54 +1,60 @@
-//! Guests that end with the machine's lease, and how they are started all the same no more than once.
+//! Steps that tie a guest to its node's lease, and that start it without letting the instance run twice.
 
 use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use super::{Job, changed};
+use super::{Job, state_changed};
 use crate::{
-    editor::SettleLease,
-    reconciler::{backoff::Failure, live_read::LiveReader, observed::Made},
+    editor::SyncLeaseMode,
+    reconciler::{backoff::Failure, live_read::Assignment, observed::StepOutput},
 };
 
-/// An instance that is not leased does not wait longer for a store that is away.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(1);
+/// How long the start of an unleased instance waits for an unavailable store.
+const STORE_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Job<'_> {
-    /// Has the instance be leased if it is to recover, and lets a guest run on that was and is not any more.
-    pub(super) async fn settle_lease(self) -> Result<Made, Failure> {
-        let change = SettleLease { id: self.id, machine: &self.tools.machine };
+    /// Makes the instance leased if and only if it is recoverable. A running guest that is no longer leased
+    /// is released from the lease.
+    pub(super) async fn sync_lease_mode(self) -> Result<StepOutput, Failure> {
+        let change = SyncLeaseMode { id: self.id, node: &self.services.node };
         let instance = self.instance()?;
-        let (is_leased, _) = self.tools.editor.edit(instance.project(), &self.tools.author, &change).await?;
+        let (is_leased, _) =
+            self.services.editor.edit(instance.project(), &self.services.author, &change).await?;
         if is_leased != instance.record().recovers {
-            // The copy of the records is older than that. Until it is not, this would be done again and again.
-            return Err(changed());
+            // The cached record is stale. Fail, or this step would repeat until the cache catches up.
+            return Err(state_changed());
         }
-        if let Some(guest) = self.guest.filter(|guest| !is_leased && !guest.has_ended()) {
-            guest.release()?;
+        if let Some(guest) = self.guest.filter(|guest| !is_leased && !guest.has_exited()) {
+            guest.release_from_lease()?;
         }
-        Ok(Made::Lease(is_leased))
+        Ok(StepOutput::Lease(is_leased))
     }
 
-    /// Starts the guest. While the machine was away or had no lease, the instance may have been put elsewhere, and the copy of the records does not know
-    /// that yet.
-    pub(super) async fn start(self) -> Result<Made, Failure> {
-        self.ensure_counts_are_known().await?;
-        let order = self.observed.order(self.instance()?);
-        let asked = self.tools.ask(self.id);
-        let may_start = if order.is_leased {
-            let truth = asked.await?;
-            // Nobody puts it elsewhere as long as the lease holds, and without that its guard ends it.
-            truth != LiveReader::Unreadable && !truth.has_left(order.epoch) && self.tools.lease.holds()
+    /// Starts the guest, after checking the store. The instance may have been reassigned while this node was
+    /// down or had no lease, and the cached records may not show that yet.
+    pub(super) async fn start(self) -> Result<StepOutput, Failure> {
+        self.verify_replica_status().await?;
+        let spec = self.observed.guest_spec(self.instance()?);
+        let read = self.services.read_assignment(self.id);
+        let may_start = if spec.is_leased {
+            let assignment = read.await?;
+            // The instance cannot be reassigned while the lease is valid, and the guard kills the guest once
+            // it expires.
+            assignment != Assignment::Unreadable
+                && !assignment.has_left(spec.epoch)
+                && self.services.lease.is_valid()
         } else {
-            // Only this machine lets it go elsewhere, so without the store it is started by what was known last.
-            !matches!(timeout(ANSWERS_WITHIN, asked).await, Ok(Ok(truth)) if truth.has_left(order.epoch))
+            // Only this node can give an unleased instance away, so the cached state is enough if the store
+            // is unavailable.
+            !matches!(timeout(STORE_READ_TIMEOUT, read).await, Ok(Ok(assignment)) if assignment.has_left(spec.epoch))
         };
         if !may_start {
-            return Err(changed());
+            return Err(state_changed());
         }
-        let began = Instant::now();
-        let guest = self.launch(&order).await?;
-        self.tools.tally.started(began.elapsed());
-        Ok(Made::Guest(guest))
+        let started_at = Instant::now();
+        let guest = self.launch(&spec).await?;
+        self.services.metrics.record_start(started_at.elapsed());
+        Ok(StepOutput::Guest(guest))
     }
 }

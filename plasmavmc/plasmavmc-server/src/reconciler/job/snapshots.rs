@@ -1,56 +1,57 @@
-//! Snapshots: what disks are at one moment is kept in the disks themselves, by the guest's process while it runs, and by their files
-//! otherwise.
+//! Snapshot steps. Snapshots are stored inside the disk files. They are managed through QEMU while the guest
+//! runs, and directly in the files otherwise.
 
 use futures::future::{join_all, try_join_all};
 use uuid::Uuid;
 
-use super::{Job, changed, done};
+use super::{Job, state_changed, without_output};
 use crate::{
-    editor::{EndSnapshot, ForgetSnapshot},
-    images::files::apart,
+    editor::{FinishSnapshot, PurgeSnapshot},
+    images::files::run_blocking,
     reconciler::{
         backoff::Failure,
         journal::{History, Journal},
-        observed::{Made, Mark},
+        observed::{SnapshotProgress, StepOutput},
     },
     volumes::{VolumeError, Volumes},
 };
 
 impl Job<'_> {
-    /// Takes a snapshot, or says why not. An earlier attempt may have left one by half, of which nobody knows.
+    /// Takes a snapshot, or returns the failure reason. Cleans up and retries once, because an earlier
+    /// attempt may have left an unrecorded partial snapshot.
     pub(super) async fn take_snapshot(self, id: Uuid) -> Result<(), String> {
-        if self.keep(id).await.is_ok() {
+        if self.snapshot_all_disks(id).await.is_ok() {
             return Ok(());
         }
-        // If this fails as well, the next attempt says why.
-        drop(self.clear(id).await);
-        let kept = self.keep(id).await;
-        if kept.is_err() {
-            drop(self.clear(id).await);
+        // If the cleanup fails too, the retry reports the cause.
+        drop(self.delete_from_disks(id).await);
+        let result = self.snapshot_all_disks(id).await;
+        if result.is_err() {
+            drop(self.delete_from_disks(id).await);
         }
-        kept.map_err(|failure| failure.why)
+        result.map_err(|failure| failure.reason)
     }
 
-    /// Keeps how all disks are now.
-    async fn keep(self, id: Uuid) -> Result<(), Failure> {
+    async fn snapshot_all_disks(self, id: Uuid) -> Result<(), Failure> {
         if self.observed.run.is_some() {
             let guest = self.guest()?;
             if self.instance()?.snapshots.get(&id).is_some_and(|snapshot| snapshot.is_temporary) {
                 guest.freeze().await?;
             }
-            let taken = guest.snapshot(id).await;
+            let result = guest.snapshot(id).await;
             guest.thaw().await;
-            return Ok(taken?);
+            return Ok(result?);
         }
         let disks = self.instance()?.record().disks.iter();
-        try_join_all(disks.map(async |disk| self.tools.volumes.snapshot(disk.volume, id).await)).await?;
+        try_join_all(disks.map(async |disk| self.services.volumes.snapshot(disk.volume, id).await)).await?;
         Ok(())
     }
 
-    /// Takes a snapshot out of all disks that have it: by the guest if it runs with them. Another instance may have one of them by now;
-    /// that keeps it until the volume goes.
-    async fn clear(self, id: Uuid) -> Result<(), Failure> {
-        let (instance, run) = (self.instance()?, self.observed.run.as_ref());
+    /// Deletes a snapshot from all disks that contain it, through QEMU for those that the guest has open. A
+    /// volume that is now attached to another instance keeps the snapshot until the volume is deleted.
+    async fn delete_from_disks(self, id: Uuid) -> Result<(), Failure> {
+        let instance = self.instance()?;
+        let run = self.observed.run.as_ref();
         if run.is_some() {
             self.guest()?.delete_snapshot(id).await?;
         }
@@ -60,72 +61,75 @@ impl Job<'_> {
             let owner = instance.volumes.get(volume).and_then(|record| record.instance);
             !is_open && owner.is_none_or(|owner| owner == instance.id)
         };
-        let here = self.tools.volumes.present().await?;
-        for volume in snapshot.volumes.intersection(&here).copied().filter(is_free) {
-            self.tools.volumes.delete_snapshot(volume, id).await?;
+        let local_volumes = self.services.volumes.list().await?;
+        for volume in snapshot.volumes.intersection(&local_volumes).copied().filter(is_free) {
+            self.services.volumes.delete_snapshot(volume, id).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn end_snapshot(self, id: Uuid) -> Result<Made, Failure> {
-        let Some(Mark::Taken(outcome)) = self.observed.snapshots.get(&id) else { return Err(changed()) };
-        let change = EndSnapshot { id, outcome: outcome.clone() };
-        self.tools.editor.edit(self.instance()?.project(), &self.tools.author, &change).await?;
-        Ok(Made::Done)
+    pub(super) async fn record_snapshot_outcome(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let Some(SnapshotProgress::Taken(outcome)) = self.observed.snapshots.get(&id) else {
+            return Err(state_changed());
+        };
+        let change = FinishSnapshot { id, outcome: outcome.clone() };
+        self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
+        Ok(StepOutput::Done)
     }
 
-    pub(super) async fn drop_snapshot(self, id: Uuid) -> Result<Made, Failure> {
-        done(self.clear(id).await)
+    pub(super) async fn drop_snapshot(self, id: Uuid) -> Result<StepOutput, Failure> {
+        without_output(self.delete_from_disks(id).await)
     }
 
-    pub(super) async fn forget_snapshot(self, id: Uuid) -> Result<Made, Failure> {
-        let change = ForgetSnapshot { id };
-        self.tools.editor.edit(self.instance()?.project(), &self.tools.author, &change).await?;
-        Ok(Made::Done)
+    pub(super) async fn forget_snapshot(self, id: Uuid) -> Result<StepOutput, Failure> {
+        let change = PurgeSnapshot { id };
+        self.services.editor.edit(self.instance()?.project(), &self.services.author, &change).await?;
+        Ok(StepOutput::Done)
     }
 
-    /// Whether every disk has a snapshot, before the guest or any of them is touched.
-    pub(super) async fn check_restore(self, snapshot: Uuid) -> Result<Made, Failure> {
+    /// Checks that every disk contains the snapshot, before the guest or any disk is changed.
+    pub(super) async fn check_restore(self, snapshot: Uuid) -> Result<StepOutput, Failure> {
         for id in self.instance()?.record().disks.iter().map(|disk| disk.volume) {
-            if !self.tools.volumes.has_snapshot(id, snapshot).await? {
-                return Ok(Made::Snapshot(Err(format!(
+            if !self.services.volumes.has_snapshot(id, snapshot).await? {
+                return Ok(StepOutput::Snapshot(Err(format!(
                     "volume {id} has no snapshot {snapshot}; nothing was changed"
                 ))));
             }
         }
-        Ok(Made::Done)
+        Ok(StepOutput::Done)
     }
 
-    /// Takes all disks back to a snapshot. No guest runs.
-    pub(super) async fn restore(self, snapshot: Uuid) -> Result<Made, Failure> {
-        let (instance, tools) = (self.instance()?, self.tools);
+    /// Restores all disks to a snapshot. The guest must not be running.
+    pub(super) async fn restore(self, snapshot: Uuid) -> Result<StepOutput, Failure> {
+        let instance = self.instance()?;
+        let services = self.services;
         let disks: Vec<Uuid> = instance.record().disks.iter().map(|disk| disk.volume).collect();
         for id in &disks {
-            // Copies do not go back.
-            if self.observed.copies.counts(instance, *id) {
-                self.count(*id, None).await?;
+            // Replicas are not restored, so they fall out of sync.
+            if self.observed.replication.is_in_sync(instance, *id) {
+                self.set_in_sync_replica(*id, None).await?;
             }
         }
         let restores = instance.record().restore.map_or(0, |restore| restore.count);
-        let past = History { restores, is_clean: false, ..self.observed.past.clone() };
-        take_back(&tools.volumes, (&disks, snapshot), &tools.diary, (self.id, past)).await?;
-        Ok(Made::Done)
+        let history = History { restores, is_clean: false, ..self.observed.history.clone() };
+        restore_disks(&services.volumes, (&disks, snapshot), &services.journal, (self.id, history)).await?;
+        Ok(StepOutput::Done)
     }
 }
 
-/// Takes disks back to a snapshot, and writes down what was done. Before that, no guest may write to them: a new process would take them back once more,
-/// and what was written since would be lost.
-async fn take_back(
+/// Restores disks to a snapshot and records that in the journal. No guest may write to them until the journal
+/// is written: a new process would restore them again and lose those writes.
+async fn restore_disks(
     volumes: &Volumes,
     (disks, snapshot): (&[Uuid], Uuid),
-    diary: &Journal,
-    (instance, past): (Uuid, History),
+    journal: &Journal,
+    (instance, history): (Uuid, History),
 ) -> Result<(), Failure> {
-    // None is broken off because another one has failed.
-    let taken = join_all(disks.iter().map(|disk| volumes.restore(*disk, snapshot))).await;
-    taken.into_iter().collect::<Result<(), VolumeError>>()?;
-    let diary = diary.clone();
-    Ok(apart(move || diary.write(instance, &past)).await?)
+    // Let every restore finish, even if another one fails.
+    let results = join_all(disks.iter().map(|disk| volumes.restore(*disk, snapshot))).await;
+    results.into_iter().collect::<Result<(), VolumeError>>()?;
+    let journal = journal.clone();
+    Ok(run_blocking(move || journal.write(instance, &history)).await?)
 }
 
 #[cfg(test)]
@@ -138,20 +142,21 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "needs qemu-img"]
-    async fn disks_are_back_only_when_a_new_process_will_know_that() {
-        let place = TempDir::new().unwrap();
-        let volumes = Volumes::new(place.path()).unwrap();
-        let diary = Journal::open(place.path()).unwrap();
+    async fn restore_succeeds_only_if_journal_is_written() {
+        let dir = TempDir::new().unwrap();
+        let volumes = Volumes::new(dir.path()).unwrap();
+        let journal = Journal::open(dir.path()).unwrap();
         let [instance, disk, snapshot] = [(); 3].map(|()| Uuid::now_v7());
-        volumes.ready(disk, 1 << 20, None).await.unwrap();
+        volumes.ensure(disk, 1 << 20, None).await.unwrap();
         volumes.snapshot(disk, snapshot).await.unwrap();
-        let (disks, past) = ([disk], History { restores: 1, ..History::default() });
-        let take = || take_back(&volumes, (&disks, snapshot), &diary, (instance, past.clone()));
-        // As good as a disk that is full.
-        fs::remove_dir(place.path().join("instances")).unwrap();
-        take().await.unwrap_err();
-        Journal::open(place.path()).unwrap();
-        take().await.unwrap();
-        assert_eq!(diary.read(instance), Some(past));
+        let disks = [disk];
+        let history = History { restores: 1, ..History::default() };
+        let restore = || restore_disks(&volumes, (&disks, snapshot), &journal, (instance, history.clone()));
+        // Make the journal write fail, as a full disk would.
+        fs::remove_dir(dir.path().join("instances")).unwrap();
+        restore().await.unwrap_err();
+        Journal::open(dir.path()).unwrap();
+        restore().await.unwrap();
+        assert_eq!(journal.read(instance), Some(history));
     }
 }

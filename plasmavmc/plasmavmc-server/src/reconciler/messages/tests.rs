@@ -1,4 +1,4 @@
-//! What people are told.
+//! Tests of instance status messages.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,78 +8,83 @@ use super::*;
 use crate::{
     hypervisor::GuestExit,
     metadata::keys::Kind,
-    plan::examples::{self, Cloud},
-    reconciler::{backoff::Failure, observed::Made, run::Run},
+    plan::examples::{self, PlanFixture},
+    reconciler::{backoff::Failure, observed::StepOutput, run::Run},
 };
 
-fn wanted(generation: u64, power: Power) -> Arc<Instance> {
-    let (mut cloud, id) = (Cloud::new(), Uuid::now_v7());
+fn desired_instance(generation: u64, power: Power) -> Arc<Instance> {
+    let mut fixture = PlanFixture::new();
+    let id = Uuid::now_v7();
     let record = InstanceRecord { generation, power, ..examples::instance(&[], &[]) };
-    cloud.put(Kind::Instance, id, &record);
-    cloud.instance(id)
+    fixture.put(Kind::Instance, id, &record);
+    fixture.instance(id)
 }
 
-/// What there is when the first generation runs.
+/// Returns the observed state of a guest running at generation 1.
 fn running(now: Instant) -> ObservedState {
     let mut observed = ObservedState::default();
-    observed.begin(Run::new(&observed.order(&wanted(1, Power::Running)), false, now));
-    observed.past.generation = 1;
+    observed.on_guest_start(Run::new(&observed.guest_spec(&desired_instance(1, Power::Running)), false, now));
+    observed.history.generation = 1;
     observed
 }
 
-fn short(told: &GuestRecord) -> (u64, GuestState, &str) {
-    (told.generation, told.state, &told.reason)
+fn summary(status: &GuestRecord) -> (u64, GuestState, &str) {
+    (status.generation, status.state, &status.reason)
 }
 
 #[test]
-fn stop_says_how_long_the_guest_may_still_take() {
-    let (now, stopped) = (Instant::now(), wanted(2, Power::Off));
+fn stopping_status_shows_remaining_time() {
+    let now = Instant::now();
+    let stopped = desired_instance(2, Power::Off);
     let mut observed = running(now);
-    observed.after(Step::PressPowerButton, Made::Done, Some(&stopped), now);
-    let told = busy(&stopped, &observed, &[], now + Duration::from_secs(18));
+    observed.apply_step(Step::PressPowerButton, StepOutput::Done, Some(&stopped), now);
+    let status = busy(&stopped, &observed, &[], now + Duration::from_secs(18));
     let reason = "the guest was asked to switch itself off, and may take 45 s more";
-    assert_eq!(short(&told), (1, GuestState::Stopping, reason));
-    observed.after(Step::SwitchOff, Made::Done, Some(&stopped), now);
-    assert_eq!(short(&settled(&stopped, &observed)), (2, GuestState::Off, ""));
+    assert_eq!(summary(&status), (1, GuestState::Stopping, reason));
+    observed.apply_step(Step::SwitchOff, StepOutput::Done, Some(&stopped), now);
+    assert_eq!(summary(&settled(&stopped, &observed)), (2, GuestState::Off, ""));
 }
 
 #[test]
-fn guest_that_has_ended_by_itself_says_how() {
-    let (mut now, instance) = (Instant::now(), wanted(1, Power::Running));
+fn status_explains_guest_power_off_and_crashes() {
+    let mut now = Instant::now();
+    let instance = desired_instance(1, Power::Running);
     let mut observed = running(now);
-    assert_eq!(short(&settled(&instance, &observed)), (1, GuestState::Running, ""));
-    observed.end(GuestExit::SwitchedOff, (1, 0), now);
-    let rests = (1, GuestState::Off, "the guest has switched itself off");
-    assert_eq!(short(&settled(&instance, &observed)), rests);
-    // The record says by now that it is off.
-    assert_eq!(short(&settled(&wanted(1, Power::Off), &observed)), rests);
+    assert_eq!(summary(&settled(&instance, &observed)), (1, GuestState::Running, ""));
+    observed.on_guest_exit(GuestExit::SwitchedOff, (1, 0), now);
+    let powered_off = (1, GuestState::Off, "the guest has switched itself off");
+    assert_eq!(summary(&settled(&instance, &observed)), powered_off);
+    // The message stays after the record's power state changes to off.
+    assert_eq!(summary(&settled(&desired_instance(1, Power::Off), &observed)), powered_off);
 
     observed = running(now);
-    observed.end(GuestExit::Failed("no memory".to_owned()), (1, 0), now);
-    observed.begin(Run::new(&observed.order(&instance), false, now));
+    observed.on_guest_exit(GuestExit::Failed("no memory".to_owned()), (1, 0), now);
+    observed.on_guest_start(Run::new(&observed.guest_spec(&instance), false, now));
     assert_eq!(settled(&instance, &observed).reason, "it was restarted, because the guest exited: no memory");
     for _ in 1..steps::CRASHES_MAX {
         now += Duration::from_secs(1);
-        observed.end(GuestExit::Failed("no memory".to_owned()), (1, 0), now);
-        observed.begin(Run::new(&observed.order(&instance), false, now));
+        observed.on_guest_exit(GuestExit::Failed("no memory".to_owned()), (1, 0), now);
+        observed.on_guest_start(Run::new(&observed.guest_spec(&instance), false, now));
     }
     observed.run = None;
-    let hopeless = (1, GuestState::Failed, "the guest has crashed 5 times in a row: no memory");
-    assert_eq!(short(&settled(&instance, &observed)), hopeless);
+    let crash_loop = (1, GuestState::Failed, "the guest has crashed 5 times in a row: no memory");
+    assert_eq!(summary(&settled(&instance, &observed)), crash_loop);
 }
 
 #[test]
-fn what_does_not_work_is_said_and_ends_an_operation_when_it_is_given_up() {
-    let (now, instance, observed) = (Instant::now(), wanted(1, Power::Running), ObservedState::default());
-    let told = busy(&instance, &observed, &[Step::Seed, Step::Port(Uuid::nil())], now);
-    assert_eq!(short(&told), (0, GuestState::Preparing, "it is being started"));
+fn failure_is_reported_as_retrying_until_timeout_or_permanent() {
+    let now = Instant::now();
+    let instance = desired_instance(1, Power::Running);
+    let observed = ObservedState::default();
+    let status = busy(&instance, &observed, &[Step::Seed, Step::Port(Uuid::nil())], now);
+    assert_eq!(summary(&status), (0, GuestState::Preparing, "it is being started"));
     let mut backoff = Backoff::default();
-    backoff.note(vec![Failure::passing("PrismNET does not answer")], now);
-    let told = failed(&instance, &observed, &backoff, now);
+    backoff.record_failures(vec![Failure::transient("PrismNET does not answer")], now);
+    let status = failed(&instance, &observed, &backoff, now);
     let reason = "PrismNET does not answer; retrying";
-    assert_eq!(short(&told), (0, GuestState::Preparing, reason));
-    let late = failed(&instance, &observed, &backoff, now + Duration::from_secs(600));
-    assert_eq!(short(&late), (1, GuestState::Failed, "PrismNET does not answer"));
-    backoff.note(vec![Failure::lasting("there is no such port")], now);
+    assert_eq!(summary(&status), (0, GuestState::Preparing, reason));
+    let timed_out = failed(&instance, &observed, &backoff, now + Duration::from_secs(600));
+    assert_eq!(summary(&timed_out), (1, GuestState::Failed, "PrismNET does not answer"));
+    backoff.record_failures(vec![Failure::permanent("there is no such port")], now);
     assert_eq!(failed(&instance, &observed, &backoff, now).state, GuestState::Failed);
 }

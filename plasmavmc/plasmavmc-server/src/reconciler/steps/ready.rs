@@ -2,45 +2,46 @@
 
 use uuid::Uuid;
 
-use super::{Step, kernel};
+use super::{Step, kernel_image};
 use crate::{metadata::records::InstanceRecord, plan::Instance, reconciler::observed::ObservedState};
 
-/// Disks whose files are not ready, or too small.
-pub(super) fn disks(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
+/// Returns a step for each disk whose file is not ready or is too small.
+pub(super) fn disk_steps(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
     let ids = instance.record().disks.iter().map(|disk| disk.volume);
-    let is_ready = |id: &Uuid| observed.disks.contains_key(id) && !has_grown(instance, observed, *id);
+    let is_ready = |id: &Uuid| observed.disks.contains_key(id) && !may_need_resize(instance, observed, *id);
     ids.filter(|id| !is_ready(id)).map(Step::Disk).collect()
 }
 
-/// What is missing for a start.
-pub(super) fn preparations(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
+/// Returns the steps that are still needed before the guest can start.
+pub(super) fn preparation_steps(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
     let record = instance.record();
-    let mut steps = disks(instance, observed);
-    steps.extend(kernel(instance).filter(|_id| observed.kernel.is_none()).map(Step::Kernel));
+    let mut steps = disk_steps(instance, observed);
+    steps.extend(kernel_image(instance).filter(|_id| observed.kernel.is_none()).map(Step::Kernel));
     let ports = record.nics.iter().map(|nic| nic.port).filter(|id| !observed.nics.contains_key(id));
     steps.extend(ports.map(Step::Port));
-    steps.extend(iso(record, observed));
-    steps.extend(unplugs(record, observed));
+    steps.extend(iso_step(record, observed));
+    steps.extend(unplug_steps(record, observed));
     steps.extend(observed.seed.is_none().then_some(Step::Seed));
     steps
 }
 
-/// Ports that the instance does not have any more, and no guest either.
-pub(super) fn unplugs(record: &InstanceRecord, observed: &ObservedState) -> impl Iterator<Item = Step> {
+/// Returns a step for each plugged port that neither the record nor the running guest uses.
+pub(super) fn unplug_steps(record: &InstanceRecord, observed: &ObservedState) -> impl Iterator<Item = Step> {
     let is_used = move |id: &Uuid| {
-        let runs = observed.run.as_ref().is_some_and(|run| run.nics.contains(id));
-        runs || record.nics.iter().any(|nic| nic.port == *id)
+        let is_used_by_guest = observed.run.as_ref().is_some_and(|run| run.nics.contains(id));
+        is_used_by_guest || record.nics.iter().any(|nic| nic.port == *id)
     };
     observed.nics.keys().filter(move |id| !is_used(id)).map(|id| Step::Unplug(*id))
 }
 
-/// Whether a disk may be too small. Whoever makes it larger looks first.
-pub(super) fn has_grown(instance: &Instance, observed: &ObservedState, id: Uuid) -> bool {
-    let known = observed.sizes.get(&id).copied().unwrap_or_default();
-    instance.volumes.get(&id).is_some_and(|volume| volume.size_bytes > known)
+/// Returns whether a disk may be smaller than its record specifies. The step that grows it checks the actual
+/// size.
+pub(super) fn may_need_resize(instance: &Instance, observed: &ObservedState, id: Uuid) -> bool {
+    let known_size = observed.sizes.get(&id).copied().unwrap_or_default();
+    instance.volumes.get(&id).is_some_and(|volume| volume.size_bytes > known_size)
 }
 
-/// Fetches the image for the CD drive, unless it is here.
-pub(super) fn iso(record: &InstanceRecord, observed: &ObservedState) -> Option<Step> {
+/// Returns the step that fetches the CD image, unless it is already fetched.
+pub(super) fn iso_step(record: &InstanceRecord, observed: &ObservedState) -> Option<Step> {
     record.cdrom.filter(|_| observed.cdrom(record).is_none()).map(Step::Iso)
 }

@@ -6,24 +6,24 @@ use super::Step;
 use crate::{
     metadata::records::SnapshotState,
     plan::Instance,
-    reconciler::observed::{Mark, ObservedState},
+    reconciler::observed::{ObservedState, SnapshotProgress},
 };
 
-/// The snapshot to which the disks are to go back, if they have not.
-pub(super) fn restore(instance: &Instance, observed: &ObservedState) -> Option<Uuid> {
-    let restore = instance.record().restore.filter(|restore| restore.count > observed.past.restores);
+/// Returns the snapshot of a restore request that has not been handled yet.
+pub(super) fn pending_restore(instance: &Instance, observed: &ObservedState) -> Option<Uuid> {
+    let restore = instance.record().restore.filter(|restore| restore.count > observed.history.restores);
     restore.map(|restore| restore.snapshot)
 }
 
-/// What is to be done. What was done already stays in the records for a moment.
-pub(super) fn snapshots(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
-    let needed = restore(instance, observed);
+/// Returns the pending snapshot steps. Skips completed ones, which the cached records may not reflect yet.
+pub(super) fn snapshot_steps(instance: &Instance, observed: &ObservedState) -> Vec<Step> {
+    let restore_source = pending_restore(instance, observed);
     let step = |(id, state): (Uuid, SnapshotState)| match (state, observed.snapshots.get(&id)) {
-        (SnapshotState::Going, _) if needed == Some(id) => None,
+        (SnapshotState::Going, _) if restore_source == Some(id) => None,
         (SnapshotState::Wanted, None) => Some(Step::TakeSnapshot(id)),
-        (SnapshotState::Wanted, Some(Mark::Taken(_))) => Some(Step::EndSnapshot(id)),
-        (SnapshotState::Going, Some(Mark::Dropped)) => Some(Step::ForgetSnapshot(id)),
-        (SnapshotState::Going, Some(Mark::Forgotten)) => None,
+        (SnapshotState::Wanted, Some(SnapshotProgress::Taken(_))) => Some(Step::EndSnapshot(id)),
+        (SnapshotState::Going, Some(SnapshotProgress::DeletedFromDisks)) => Some(Step::ForgetSnapshot(id)),
+        (SnapshotState::Going, Some(SnapshotProgress::RecordDeleted)) => None,
         (SnapshotState::Going, _) => Some(Step::DropSnapshot(id)),
         _ => None,
     };

@@ -1,4 +1,4 @@
-//! What comes next, case by case; and that it leads to what is wanted, whatever there is and whatever fails.
+//! Tests of the step planner: individual cases, and convergence from random states under random failures.
 
 mod cases;
 mod copies;
@@ -10,8 +10,8 @@ use super::*;
 use crate::{
     hypervisor::{self, Boot, Disk, Nic},
     metadata::{keys::Kind, records::SnapshotState},
-    plan::examples::{self, Cloud},
-    reconciler::observed::Made,
+    plan::examples::{self, PlanFixture},
+    reconciler::observed::StepOutput,
 };
 
 fn disk(id: Uuid) -> Disk {
@@ -22,54 +22,63 @@ fn nic(port: Uuid) -> Nic {
     Nic { port, mac: String::new(), device: String::new(), mtu: 1_400 }
 }
 
-/// An instance as the plan has it, with all volumes, and snapshots of its disks in these states.
-fn planned(record: &InstanceRecord, volumes: &[Uuid], snapshots: &[(Uuid, SnapshotState)]) -> Arc<Instance> {
-    let (mut cloud, id) = (Cloud::new(), Uuid::now_v7());
-    cloud.put(Kind::Instance, id, record);
+/// Builds a plan's instance with the given volumes, and snapshots of its disks in the given states.
+fn planned_instance(
+    record: &InstanceRecord,
+    volumes: &[Uuid],
+    snapshots: &[(Uuid, SnapshotState)],
+) -> Arc<Instance> {
+    let mut fixture = PlanFixture::new();
+    let id = Uuid::now_v7();
+    fixture.put(Kind::Instance, id, record);
     for volume in volumes {
-        cloud.put(Kind::Volume, *volume, &examples::volume());
+        fixture.put(Kind::Volume, *volume, &examples::volume());
     }
     let disks: Vec<Uuid> = record.disks.iter().map(|disk| disk.volume).collect();
     for (snapshot, state) in snapshots {
-        cloud.put(Kind::Snapshot, *snapshot, &examples::snapshot(id, &disks, *state));
+        fixture.put(Kind::Snapshot, *snapshot, &examples::snapshot(id, &disks, *state));
     }
-    cloud.instance(id)
+    fixture.instance(id)
 }
 
-/// Does a step as if everything were there that it needs.
-fn play(observed: &mut ObservedState, step: Step, instance: Option<&Instance>, now: Instant) {
-    let made = match step {
-        Step::Disk(id) => Made::Disk(disk(id)),
-        Step::Port(id) => Made::Nic(nic(id)),
-        Step::Kernel(_) => Made::Kernel(Boot::Disk),
-        Step::Seed => Made::Seed(Vec::new()),
-        Step::SettleLease => Made::Lease(instance.is_some_and(|instance| instance.record().recovers)),
-        Step::TakeSnapshot(_) => Made::Snapshot(Ok(())),
-        _ => Made::Done,
+/// Simulates the successful execution of a step.
+fn simulate_step(observed: &mut ObservedState, step: Step, instance: Option<&Instance>, now: Instant) {
+    let output = match step {
+        Step::Disk(id) => StepOutput::Disk(disk(id)),
+        Step::Port(id) => StepOutput::Nic(nic(id)),
+        Step::Kernel(_) => StepOutput::Kernel(Boot::Disk),
+        Step::Seed => StepOutput::Seed(Vec::new()),
+        Step::SettleLease => StepOutput::Lease(instance.is_some_and(|instance| instance.record().recovers)),
+        Step::TakeSnapshot(_) => StepOutput::Snapshot(Ok(())),
+        _ => StepOutput::Done,
     };
     if let (Step::Start, Some(instance)) = (step, instance) {
-        observed.begin(Run::new(&observed.order(instance), false, now));
+        observed.on_guest_start(Run::new(&observed.guest_spec(instance), false, now));
     }
-    observed.after(step, made, instance, now);
+    observed.apply_step(step, output, instance, now);
 }
 
-/// Does everything that comes next until there is nothing, and returns it.
-fn play_on(observed: &mut ObservedState, instance: Option<&Instance>, now: &mut Instant) -> Vec<Step> {
-    let mut done = Vec::new();
+/// Simulates steps until the planner has none left, and returns them.
+fn run_until_settled(
+    observed: &mut ObservedState,
+    instance: Option<&Instance>,
+    now: &mut Instant,
+) -> Vec<Step> {
+    let mut executed_steps = Vec::new();
     for _ in 0..1_000 {
         match next(instance, observed, *now) {
             Next::Do(steps) => {
                 for step in steps {
-                    play(observed, step, instance, *now);
-                    done.push(step);
+                    simulate_step(observed, step, instance, *now);
+                    executed_steps.push(step);
                 }
             }
-            Next::Wait(pause) => {
-                *now += pause;
+            Next::Wait(delay) => {
+                *now += delay;
                 observed.holds_lease = true;
             }
-            Next::Settled | Next::Over => return done,
+            Next::Settled | Next::Removed => return executed_steps,
         }
     }
-    panic!("it never ends: {observed:?}");
+    panic!("the planner did not converge: {observed:?}");
 }

@@ -18,32 +18,32 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{STAYS, Templates, order};
+use super::{IDLE_TIMEOUT, Templates, guest_spec};
 use crate::{
-    editor::{EditError, NoteTemplate},
+    editor::{EditError, RecordTemplateCopy},
     hypervisor::{Boot, TEMPLATE_DISK},
     images::{
-        Cached,
-        files::{apart, private_folder},
+        CachedImage,
+        files::{create_private_dir, run_blocking},
     },
     metadata::records::{TemplateCopy, TemplateState},
     plan::{Plan, TemplateSource},
-    reconciler::{backoff::Failure, job::Tools},
+    reconciler::{backoff::Failure, job::NodeServices},
 };
 
-/// Between two looks for templates that nobody has needed for some time.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// After the store has not taken what was to be said.
-const SAY_AGAIN: Duration = Duration::from_secs(2);
-/// How long the machine's copy of the records may take to have what was just written.
-const KNOWN_WITHIN: Duration = Duration::from_secs(10);
+/// Interval between checks for idle templates to unload.
+const UNLOAD_INTERVAL: Duration = Duration::from_secs(60);
+/// Delay before retrying a failed status write.
+const REPORT_RETRY_DELAY: Duration = Duration::from_secs(2);
+/// How long to wait for the cached records to reflect a status write.
+const CACHE_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// Concurrent builds on a node. The scheduler reserves no memory for them.
 const BUILDS_MAX: usize = 4;
 
-/// Makes templates.
+/// Builds missing templates and removes deleted ones.
 #[derive(Clone)]
-pub(in crate::reconciler) struct Nursery {
-    tools: Arc<Tools>,
+pub(in crate::reconciler) struct TemplateBuilder {
+    services: Arc<NodeServices>,
     plans: watch::Receiver<Arc<Plan>>,
     /// The project whose template was built last.
     last_project: String,
@@ -51,36 +51,37 @@ pub(in crate::reconciler) struct Nursery {
     building: BTreeMap<Uuid, String>,
 }
 
-impl Nursery {
-    pub(in crate::reconciler) fn new(tools: Arc<Tools>, plans: watch::Receiver<Arc<Plan>>) -> Self {
-        Self { tools, plans, last_project: String::new(), building: BTreeMap::new() }
+impl TemplateBuilder {
+    pub(in crate::reconciler) fn new(services: Arc<NodeServices>, plans: watch::Receiver<Arc<Plan>>) -> Self {
+        Self { services, plans, last_project: String::new(), building: BTreeMap::new() }
     }
 
-    /// Goes on for as long as it is polled.
+    /// Runs until cancelled.
     pub(in crate::reconciler) async fn run(mut self) {
-        // Before that, it would take all templates for deleted.
+        // Until the records are loaded, every template would look deleted.
         drop(self.plans.wait_for(|plan| plan.version > Version::ABSENT).await);
-        let mut before: Option<BTreeSet<Uuid>> = None;
+        let mut previous: Option<BTreeSet<Uuid>> = None;
         let mut builds = JoinSet::new();
         loop {
             let plan = Arc::clone(&self.plans.borrow_and_update());
             let templates: BTreeSet<Uuid> =
                 plan.templates.keys().chain(self.building.keys()).copied().collect();
-            if before.as_ref() != Some(&templates) {
-                self.clear(&templates).await;
+            if previous.as_ref() != Some(&templates) {
+                self.remove_deleted(&templates).await;
             }
-            before = Some(templates);
+            previous = Some(templates);
             if let Some((id, source)) = self.choose(&plan).await {
                 self.building.insert(id, self.last_project.clone());
                 let mut builder = self.clone();
                 let source = source.clone();
                 builds.spawn(async move {
-                    builder.make(id, &source).await;
+                    builder.build(id, &source).await;
                     id
                 });
                 continue;
             }
-            let (plans, templates) = (&mut self.plans, &self.tools.templates);
+            let plans = &mut self.plans;
+            let templates = &self.services.templates;
             tokio::select! {
                 changed = plans.changed() => if changed.is_err() { return },
                 Some(finished) = builds.join_next() => match finished {
@@ -88,22 +89,24 @@ impl Nursery {
                     Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
                     Err(_cancelled) => return,
                 },
-                () = templates.0.asked.notified() => {}
-                () = sleep(LOOK_EVERY) => templates.let_go(),
+                () = templates.0.build_requested.notified() => {}
+                () = sleep(UNLOAD_INTERVAL) => templates.unload_idle(),
             }
         }
     }
 
-    /// Chooses the next template. Projects take turns, because a boot lasts as long as its guest wants.
+    /// Chooses the next template to build. Projects take turns, because the guest controls how long its boot
+    /// lasts.
     async fn choose<'a>(&mut self, plan: &'a Plan) -> Option<(Uuid, &'a TemplateSource)> {
         if self.building.len() >= BUILDS_MAX {
             return None;
         }
         let mut oldest = BTreeMap::new();
         for (id, source) in &plan.templates {
-            if !self.building.contains_key(id) && self.is_next(*id, source) {
+            if !self.building.contains_key(id) && self.needs_build(*id, source) {
                 // A failed lookup affects only the order.
-                let project = self.tools.editor.home(*id).await.ok().flatten().unwrap_or_default();
+                let project =
+                    self.services.editor.owning_project(*id).await.ok().flatten().unwrap_or_default();
                 oldest.entry(project).or_insert((*id, source));
             }
         }
@@ -112,120 +115,127 @@ impl Nursery {
     }
 
     fn templates(&self) -> &Templates {
-        &self.tools.templates
+        &self.services.templates
     }
 
-    /// Whether a template is to be made. One that has failed is not tried again: another one can be.
-    fn is_next(&self, id: Uuid, mold: &TemplateSource) -> bool {
-        match mold.template.copies.get(&self.tools.machine).map(|copy| copy.state) {
+    /// Returns whether a template must be built. A failed build is not retried: the user can create another
+    /// template.
+    fn needs_build(&self, id: Uuid, source: &TemplateSource) -> bool {
+        match source.template.copies.get(&self.services.node).map(|copy| copy.state) {
             Some(TemplateState::Wanted) => true,
             Some(TemplateState::Failed) => false,
-            Some(TemplateState::Ready) | None => self.templates().known().missing.contains(&id),
+            Some(TemplateState::Ready) | None => self.templates().state().missing.contains(&id),
         }
     }
 
-    async fn make(&mut self, id: Uuid, mold: &TemplateSource) {
-        self.templates().known().missing.remove(&id);
-        // An earlier process may have made it, and not said so.
-        let is_there = self.templates().at_hand(id).await.is_some();
-        self.templates().known().missing.remove(&id);
-        if !is_there {
-            self.say(id, TemplateState::Wanted, String::new()).await;
+    async fn build(&mut self, id: Uuid, source: &TemplateSource) {
+        self.templates().state().missing.remove(&id);
+        // An earlier process may have built the template without reporting it.
+        let exists = self.templates().load(id).await.is_some();
+        self.templates().state().missing.remove(&id);
+        if !exists {
+            self.report_state(id, TemplateState::Wanted, String::new()).await;
         }
-        let made = if is_there { Ok(()) } else { self.boot(id, mold).await };
-        self.templates().known().booting.remove(&id);
-        match made {
-            Ok(()) => self.say(id, TemplateState::Ready, String::new()).await,
-            Err(Failure { why, .. }) => {
+        let result = if exists { Ok(()) } else { self.boot(id, source).await };
+        self.templates().state().booting.remove(&id);
+        match result {
+            Ok(()) => self.report_state(id, TemplateState::Ready, String::new()).await,
+            Err(Failure { reason: why, .. }) => {
                 tracing::warn!(template = %id, %why, "a template could not be made");
-                self.say(id, TemplateState::Failed, why).await;
+                self.report_state(id, TemplateState::Failed, why).await;
             }
         }
     }
 
-    /// Boots a template's guest, and puts what that is then where the last one was.
-    async fn boot(&self, id: Uuid, mold: &TemplateSource) -> Result<(), Failure> {
-        let (tools, place) = (&self.tools, self.templates().place(id));
-        let TemplateSource { template, image } = mold;
-        let new = place.with_extension("new");
-        remove(new.clone()).await?;
-        private_folder(&new)?;
-        let cached = tools.images.ready(template.image, image, &|_percent: u8| {}).await?;
+    /// Boots a template's guest and saves its state, replacing any earlier build.
+    async fn boot(&self, id: Uuid, source: &TemplateSource) -> Result<(), Failure> {
+        let services = &self.services;
+        let dir = self.templates().template_dir(id);
+        let TemplateSource { template, image } = source;
+        let staging_dir = dir.with_extension("new");
+        remove_dir_if_exists(staging_dir.clone()).await?;
+        create_private_dir(&staging_dir)?;
+        let cached = services.images.ensure_cached(template.image, image, &|_percent: u8| {}).await?;
         let disk = match image.disk_bytes {
             0 => None,
-            bytes => Some(tools.volumes.layer(new.join(TEMPLATE_DISK), bytes, &cached).await?),
+            bytes => {
+                Some(services.volumes.create_overlay(staging_dir.join(TEMPLATE_DISK), bytes, &cached).await?)
+            }
         };
-        let Cached { kernel, initrd, .. } = cached;
+        let CachedImage { kernel, initrd, .. } = cached;
         let arguments = image.kernel_arguments.clone();
         let boot = kernel.map_or(Boot::Disk, |kernel| Boot::Kernel { kernel, initrd, arguments });
-        let order = order(mold, Some((boot, disk)));
-        self.templates().known().booting.insert(id, order.id);
-        tracing::info!(template = %id, guest = %order.id, "a template boots");
+        let spec = guest_spec(source, Some((boot, disk)));
+        self.templates().state().booting.insert(id, spec.id);
+        tracing::info!(template = %id, guest = %spec.id, "a template boots");
         let mut plans = self.plans.clone();
         let deleted = async move { drop(plans.wait_for(|plan| !plan.templates.contains_key(&id)).await) };
-        tools.hypervisor.make_template(&order, &template.ready_text, &new, deleted).await?;
-        // Nobody reads the last one meanwhile.
-        let _turn = self.templates().0.turn.lock().await;
-        remove(place.clone()).await?;
-        Ok(apart(move || fs::rename(new, place)).await?)
+        services.hypervisor.build_template(&spec, &template.ready_text, &staging_dir, deleted).await?;
+        // Prevent reads of the earlier build while it is replaced.
+        let _guard = self.templates().0.files_lock.lock().await;
+        remove_dir_if_exists(dir.clone()).await?;
+        Ok(run_blocking(move || fs::rename(staging_dir, dir)).await?)
     }
 
-    /// Says how far the machine is with a template, until the store has taken that and the machine knows it.
-    async fn say(&mut self, id: Uuid, state: TemplateState, error: String) {
+    /// Reports this node's build state, retrying until the store accepts it, and waits for the cached records
+    /// to catch up.
+    async fn report_state(&mut self, id: Uuid, state: TemplateState, error: String) {
         let copy = TemplateCopy { state, error };
         let version = loop {
-            match self.note(id, &copy).await {
+            match self.write_state(id, &copy).await {
                 Ok(version) => break version,
                 Err(error) => {
                     tracing::warn!(template = %id, %error, "could not report a template's progress");
-                    sleep(SAY_AGAIN).await;
+                    sleep(REPORT_RETRY_DELAY).await;
                 }
             }
         };
-        drop(timeout(KNOWN_WITHIN, self.plans.wait_for(|plan| plan.version >= version)).await);
+        drop(timeout(CACHE_SYNC_TIMEOUT, self.plans.wait_for(|plan| plan.version >= version)).await);
     }
 
-    /// Returns the version that the machine's copy of the records has after that.
-    async fn note(&self, id: Uuid, copy: &TemplateCopy) -> Result<Version, EditError> {
-        let editor = &self.tools.editor;
-        // Somebody may have deleted it.
-        let Some(project) = editor.home(id).await? else { return Ok(Version::ABSENT) };
-        let change = NoteTemplate { id, machine: &self.tools.machine, copy: copy.clone() };
-        let (has_changed, version) = editor.edit(&project, &self.tools.author, &change).await?;
+    /// Writes the build state. Returns the version to wait for, or `Version::ABSENT` if nothing changed.
+    async fn write_state(&self, id: Uuid, copy: &TemplateCopy) -> Result<Version, EditError> {
+        let editor = &self.services.editor;
+        // The template may have been deleted.
+        let Some(project) = editor.owning_project(id).await? else { return Ok(Version::ABSENT) };
+        let change = RecordTemplateCopy { id, node: &self.services.node, copy: copy.clone() };
+        let (has_changed, version) = editor.edit(&project, &self.services.author, &change).await?;
         Ok(if has_changed { version } else { Version::ABSENT })
     }
 
-    /// Deletes what is here of templates that are not there any more. Instances that have begun with them have their own disks and pages.
-    async fn clear(&self, templates: &BTreeSet<Uuid>) {
-        self.templates().known().loaded.retain(|id, _| templates.contains(id));
-        let (folder, stay) = (self.templates().0.folder.clone(), templates.clone());
+    /// Removes the local files of deleted templates. Instances that resumed from them have their own disks
+    /// and memory pages.
+    async fn remove_deleted(&self, templates: &BTreeSet<Uuid>) {
+        self.templates().state().loaded.retain(|id, _| templates.contains(id));
+        let dir = self.templates().0.dir.clone();
+        let retained = templates.clone();
         let in_progress: Vec<_> = self.building.keys().map(|id| format!("{id}.new")).collect();
-        let cleared = apart(move || {
-            for entry in fs::read_dir(folder)? {
+        let cleanup = run_blocking(move || {
+            for entry in fs::read_dir(dir)? {
                 let path = entry?.path();
                 let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-                let is_in_progress = in_progress.iter().any(|folder| folder == name);
-                if !is_in_progress && !name.parse().is_ok_and(|id: Uuid| stay.contains(&id)) {
+                let is_in_progress = in_progress.iter().any(|dir| dir == name);
+                if !is_in_progress && !name.parse().is_ok_and(|id: Uuid| retained.contains(&id)) {
                     fs::remove_dir_all(path)?;
                 }
             }
             Ok(())
         });
-        if let Err(error) = cleared.await {
+        if let Err(error) = cleanup.await {
             tracing::warn!(%error, "could not remove a deleted template's files");
         }
     }
 }
 
 impl Templates {
-    /// Takes those out of memory that nobody has needed for some time.
-    fn let_go(&self) {
-        self.known().loaded.retain(|_, (_, used)| used.elapsed() < STAYS);
+    /// Unloads templates that have not been used recently.
+    fn unload_idle(&self) {
+        self.state().loaded.retain(|_, (_, last_used)| last_used.elapsed() < IDLE_TIMEOUT);
     }
 }
 
-async fn remove(folder: PathBuf) -> io::Result<()> {
-    apart(move || match fs::remove_dir_all(folder) {
+async fn remove_dir_if_exists(dir: PathBuf) -> io::Result<()> {
+    run_blocking(move || match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     })

@@ -1,4 +1,4 @@
-//! Does what comes next for an instance, and notes what has become of it.
+//! Executes an instance's steps and applies their results to the observed state.
 
 use std::{pin::pin, time::Instant};
 
@@ -13,71 +13,73 @@ use crate::{
         backoff::Failure,
         job::Job,
         messages,
-        observed::Made,
+        observed::StepOutput,
         run::Run,
         steps::{Next, Step, next},
     },
 };
 
 impl Worker {
-    /// Does what can be done now. Returns whether nothing has failed.
-    pub(super) async fn work(&mut self, steps: Vec<Step>) -> bool {
-        self.tell_busy(&steps);
-        let Some(outcomes) = self.carry_out(&steps).await else { return true };
+    /// Executes `steps` and records their results. Returns `false` if any failed.
+    pub(super) async fn run_steps(&mut self, steps: Vec<Step>) -> bool {
+        self.report_busy(&steps);
+        let Some(outcomes) = self.execute(&steps).await else { return true };
         if steps.iter().any(|step| matches!(step, Step::Migrate | Step::SettleMigration | Step::Activate)) {
-            self.look_at_guest().await;
+            self.poll_guest().await;
         }
         let mut failures = Vec::new();
         for (step, outcome) in steps.into_iter().zip(outcomes) {
             match outcome {
-                Ok(made) => self.note(step, made).await,
+                Ok(output) => self.apply_output(step, output).await,
                 Err(failure) => {
-                    tracing::warn!(instance = %self.id, ?step, why = %failure.why, "could not reconcile an instance");
+                    tracing::warn!(instance = %self.id, ?step, why = %failure.reason, "could not reconcile an instance");
                     failures.push(failure);
-                    self.observed.copies.doubt();
+                    self.observed.replication.mark_stale();
                     if let Step::FillCopy(id) = step {
-                        self.observed
-                            .done
-                            .retain(|done| !matches!(done, Step::SendSnapshots(sent, _) if *sent == id));
+                        self.observed.completed_steps.retain(
+                            |completed| !matches!(completed, Step::SendSnapshots(disk, _) if *disk == id),
+                        );
                     }
                     if step == Step::Start {
-                        self.observed.doubt();
+                        self.observed.invalidate();
                     }
                 }
             }
         }
-        let is_well = failures.is_empty();
-        if !is_well {
-            self.fail(failures);
+        let succeeded = failures.is_empty();
+        if !succeeded {
+            self.report_failures(failures);
         }
-        is_well
+        succeeded
     }
 
-    /// Does steps at the same time. `None`: they were broken off, as nobody wants them any more.
-    async fn carry_out(&mut self, steps: &[Step]) -> Option<Vec<Result<Made, Failure>>> {
-        let Self { id, tools, wishes, instance, observed, guest, .. } = self;
-        let (tools, observed) = (&**tools, &*observed);
-        let latest = wishes.clone();
+    /// Executes steps concurrently. Returns `None` if they were cancelled by a shutdown or are no longer
+    /// needed.
+    async fn execute(&mut self, steps: &[Step]) -> Option<Vec<Result<StepOutput, Failure>>> {
+        let Self { id, services, desired, instance, observed, guest, .. } = self;
+        let services = &**services;
+        let observed = &*observed;
+        let latest = desired.clone();
         let job = Job {
-            wishes: &latest,
+            desired: &latest,
             id: *id,
-            tools,
+            services,
             instance: instance.as_ref(),
             observed,
             guest: guest.as_ref(),
         };
-        let mut outcomes = pin!(join_all(steps.iter().map(|step| job.carry_out(*step))));
+        let mut outcomes = pin!(join_all(steps.iter().map(|step| job.execute(*step))));
         if !steps.iter().all(|step| step.is_preparation()) {
             return Some(outcomes.await);
         }
         loop {
             tokio::select! {
-                done = &mut outcomes => return Some(done),
-                () = tools.leaving.cancelled() => return None,
-                Ok(()) = wishes.changed() => {
-                    let wish = wishes.borrow().clone();
-                    match next(wish.as_deref(), observed, Instant::now()) {
-                        Next::Do(wanted) if steps.iter().any(|step| wanted.contains(step)) => {}
+                results = &mut outcomes => return Some(results),
+                () = services.shutdown.cancelled() => return None,
+                Ok(()) = desired.changed() => {
+                    let updated = desired.borrow().clone();
+                    match next(updated.as_deref(), observed, Instant::now()) {
+                        Next::Do(planned) if steps.iter().any(|step| planned.contains(step)) => {}
                         _ => return None,
                     }
                 }
@@ -85,100 +87,109 @@ impl Worker {
         }
     }
 
-    /// A step was done.
-    async fn note(&mut self, step: Step, made: Made) {
-        if let Made::Guest(guest) = &made {
-            self.welcome(guest.clone(), step == Step::Find).await;
+    /// Applies a successful step's output to the observed state.
+    async fn apply_output(&mut self, step: Step, output: StepOutput) {
+        if let StepOutput::Guest(guest) = &output {
+            self.track_guest(guest.clone(), step == Step::Find).await;
         }
-        self.observed.after(step, made, self.instance.as_deref(), Instant::now());
+        self.observed.apply_step(step, output, self.instance.as_deref(), Instant::now());
         if step == Step::SwitchOff
             && let Some(guest) = &self.guest
         {
-            self.observed.past.is_clean = guest.has_kept_copies().await;
+            self.observed.history.is_clean = guest.exited_in_sync().await;
         }
     }
 
-    /// A guest runs, or has run: one that was found may have ended since somebody has looked.
-    async fn welcome(&mut self, guest: Guest, is_found: bool) {
-        let ending = guest.ended().now_or_never().filter(|_| is_found);
+    /// Starts tracking a started or adopted guest. An adopted guest may already have exited.
+    async fn track_guest(&mut self, guest: Guest, is_adopted: bool) {
+        let ending = guest.wait_for_exit().now_or_never().filter(|_| is_adopted);
         let is_paused =
-            is_found && matches!(guest.activity().await, Ok(Activity::Paused | Activity::IoError));
-        let (order, now) = (guest.order(), Instant::now());
-        let is_paused = is_paused || (!is_found && order.begins_paused);
-        let is_fresh = !is_found && order.begins_paused && self.observed.past.is_clean;
-        self.observed.past.is_clean &= ending == Some(GuestExit::SwitchedOff);
-        if self.written.as_ref().is_some_and(|past| past.is_clean) || is_fresh {
-            // Before its disks have copies: a new process would take these for as good as its disks.
-            self.write_down().await;
+            is_adopted && matches!(guest.activity().await, Ok(Activity::Paused | Activity::IoError));
+        let spec = guest.spec();
+        let now = Instant::now();
+        let is_paused = is_paused || (!is_adopted && spec.begins_paused);
+        let is_fresh = !is_adopted && spec.begins_paused && self.observed.history.is_clean;
+        self.observed.history.is_clean &= ending == Some(GuestExit::SwitchedOff);
+        if self.persisted_history.as_ref().is_some_and(|history| history.is_clean) || is_fresh {
+            // Clear `is_clean` in the journal before attaching replicas, or a new process would assume that
+            // they match the disks.
+            self.write_journal().await;
         }
-        let is_fresh = is_fresh && self.written.as_ref() == Some(&self.observed.past);
-        match guest.pairs().await {
-            Ok(pairs) => self.observed.copies.begin(pairs),
-            Err(_silent) => self.observed.copies.doubt(),
+        let is_fresh = is_fresh && self.persisted_history.as_ref() == Some(&self.observed.history);
+        match guest.mirror_states().await {
+            Ok(mirrors) => self.observed.replication.reset(mirrors),
+            Err(_error) => self.observed.replication.mark_stale(),
         }
         let observed = &mut self.observed;
-        let stands = !is_found && order.begins_paused;
-        observed.begin(Run {
-            stands,
+        let has_never_run = !is_adopted && spec.begins_paused;
+        observed.on_guest_start(Run {
+            has_never_run,
             is_fresh,
             is_departing: guest.is_departing(),
             awaited_migration: guest.awaited_migration(),
-            ..Run::new(order, is_paused, now)
+            ..Run::new(spec, is_paused, now)
         });
         match ending {
-            None => observed.nics.extend(order.nics.iter().map(|nic| (nic.port, nic.clone()))),
-            Some(ending) if observed.past.runs => {
+            None => observed.nics.extend(spec.nics.iter().map(|nic| (nic.port, nic.clone()))),
+            Some(ending) if observed.history.runs => {
                 tracing::info!(instance = %self.id, ?ending, "a guest has ended while nobody looked");
-                // What was made real last is what has ended, whatever is wanted now.
-                observed.end(ending, (observed.past.generation, order.restarts), now);
-                self.tools.tally.ended(observed, now);
+                // Attribute the exit to the last applied generation, not to the currently desired one.
+                observed.on_guest_exit(ending, (observed.history.generation, spec.restarts), now);
+                self.services.metrics.record_exit(observed, now);
             }
-            Some(_known) => observed.run = None,
+            Some(_handled) => observed.run = None,
         }
-        self.tools.guests.put(self.id, guest.clone());
+        self.services.guests.put(self.id, guest.clone());
         self.guest = Some(guest);
     }
 
-    /// Some steps were not done.
-    fn fail(&mut self, failures: Vec<Failure>) {
+    /// Updates the backoff and reports the failure.
+    fn report_failures(&mut self, failures: Vec<Failure>) {
         let now = Instant::now();
-        self.backoff.note(failures, now);
+        self.backoff.record_failures(failures, now);
         if let Some(instance) = &self.instance {
-            self.tools.reports.tell(self.id, messages::failed(instance, &self.observed, &self.backoff, now));
+            self.services
+                .reports
+                .set_status(self.id, messages::failed(instance, &self.observed, &self.backoff, now));
         }
     }
 
-    pub(super) fn tell_busy(&self, doing: &[Step]) {
+    pub(super) fn report_busy(&self, active_steps: &[Step]) {
         let now = Instant::now();
-        // Whoever has heard that it has failed hears nothing else before it works.
-        if let Some(instance) = self.instance.as_ref().filter(|_| !self.backoff.is_given_up(now)) {
-            self.tools.reports.tell(self.id, messages::busy(instance, &self.observed, doing, now));
+        // Once a failure is reported, it stays visible until a retry succeeds.
+        if let Some(instance) = self.instance.as_ref().filter(|_| !self.backoff.should_report_failure(now)) {
+            self.services
+                .reports
+                .set_status(self.id, messages::busy(instance, &self.observed, active_steps, now));
         }
     }
 
-    /// Looks at what the guest does. One that has ended says nothing, and is noticed in a moment.
-    pub(super) async fn look_at_guest(&mut self) {
+    /// Refreshes the guest's run state. An exited guest does not respond, and the next loop iteration detects
+    /// its exit.
+    pub(super) async fn poll_guest(&mut self) {
         let (Some(run), Some(guest)) = (&mut self.observed.run, &self.guest) else { return };
-        (run.is_departing, run.awaited_migration) = (guest.is_departing(), guest.awaited_migration());
+        run.is_departing = guest.is_departing();
+        run.awaited_migration = guest.awaited_migration();
         if let Ok(activity) = guest.activity().await {
-            (run.is_paused, run.has_io_error) =
-                (activity != Activity::Running, activity == Activity::IoError && !guest.is_torn());
+            run.is_paused = activity != Activity::Running;
+            run.has_io_error = activity == Activity::IoError && !guest.has_failed_mirror();
             run.is_unbootable = guest.is_unbootable().await.unwrap_or(run.is_unbootable);
         }
         guest.thaw().await;
     }
 
-    /// Looks at how the copies of its disks are doing, if that may have changed. A guest whose copy has failed stands.
-    pub(super) async fn look_at_copies(&mut self) {
+    /// Refreshes the mirror states if they may have changed. Also refreshes the run state, because a mirror
+    /// failure pauses the guest.
+    pub(super) async fn poll_mirrors(&mut self) {
         let Self { id, observed, guest, .. } = self;
         let (Some(run), Some(guest)) = (&mut observed.run, &*guest) else { return };
-        if !guest.is_torn() && !observed.copies.are_changing() {
+        if !guest.has_failed_mirror() && !observed.replication.needs_polling() {
             return;
         }
-        match guest.pairs().await {
-            Ok(pairs) => observed.copies.see(pairs),
-            Err(problem) => {
-                tracing::debug!(instance = %id, error = %chain(&problem), "nobody can say how the copies of its disks are doing");
+        match guest.mirror_states().await {
+            Ok(mirrors) => observed.replication.set_mirrors(mirrors),
+            Err(error) => {
+                tracing::debug!(instance = %id, error = %chain(&error), "nobody can say how the copies of its disks are doing");
             }
         }
         if let Ok(activity) = guest.activity().await {
@@ -186,19 +197,21 @@ impl Worker {
         }
     }
 
-    /// Does what is next for the copies of its disks, if there is anything. That keeps it from nothing, and is told only in passing.
-    pub(super) async fn care_for_copies(&mut self, instance: &Instance) -> bool {
+    /// Runs the next background replication step, and returns whether there was one. A failure does not block
+    /// the instance and shows only in its status message.
+    pub(super) async fn run_replication_step(&mut self, instance: &Instance) -> bool {
         let now = Instant::now();
         let run = self.observed.run.as_ref().filter(|run| !run.is_paused);
-        let Some(step) = run.and_then(|run| self.observed.copies.beside(instance, run, now)) else {
+        let Some(step) = run.and_then(|run| self.observed.replication.background_step(instance, run, now))
+        else {
             return false;
         };
-        for outcome in self.carry_out(&[step]).await.into_iter().flatten() {
+        for outcome in self.execute(&[step]).await.into_iter().flatten() {
             match outcome {
-                Ok(made) => self.note(step, made).await,
-                Err(Failure { why, .. }) => {
+                Ok(output) => self.apply_output(step, output).await,
+                Err(Failure { reason: why, .. }) => {
                     tracing::info!(instance = %self.id, ?step, %why, "a disk has no copy at another machine yet");
-                    self.observed.copies.fail(why, Instant::now());
+                    self.observed.replication.fail(why, Instant::now());
                 }
             }
         }

@@ -11,167 +11,168 @@ use crate::api::ec2::{
     ids,
     instances::ROOT_DEVICE,
     tags, types,
-    volumes::bytes,
+    volumes::gib_to_bytes,
 };
 
-/// More would take longer than a request may.
+/// Launching more instances would exceed the request timeout.
 const COUNT_MAX: u32 = 100;
-/// What clients call the disk that an instance boots from.
+/// Device names that clients use for the boot disk.
 const ROOT_DEVICES: [&str; 4] = [ROOT_DEVICE, "/dev/sda1", "/dev/xvda", "/dev/sda"];
 
-/// Instances that are wanted.
+/// A parsed `RunInstances` request.
 pub(super) struct LaunchSpec {
-    /// What each of them is to be.
+    /// The request used for each instance.
     pub(super) request: CreateInstanceRequest,
-    /// There have to be so many, or none.
-    pub(super) least: u32,
-    /// There may be so many.
-    pub(super) most: u32,
-    /// By what the client knows its request again.
+    /// The launch is rolled back if fewer instances can be created.
+    pub(super) min_count: u32,
+    pub(super) max_count: u32,
+    /// The client's idempotency token.
     pub(super) client_token: String,
-    /// The labels of their boot disks.
+    /// The tags and volume type to set on each boot disk.
     pub(super) volume: UpdateVolumeRequest,
 }
 
 impl LaunchSpec {
-    pub(super) fn read(form: &mut Form) -> Result<Self, Fault> {
-        let [least, most] = ["MinCount", "MaxCount"].map(|name| form.number::<u32>(name));
-        let least = least?.ok_or_else(|| form.missing("MinCount"))?;
-        let most = most?.ok_or_else(|| form.missing("MaxCount"))?;
-        if !(1..=most).contains(&least) || most > COUNT_MAX {
+    pub(super) fn parse(form: &mut Form) -> Result<Self, Fault> {
+        let min_count = form.number::<u32>("MinCount");
+        let max_count = form.number::<u32>("MaxCount");
+        let min_count = min_count?.ok_or_else(|| form.missing("MinCount"))?;
+        let max_count = max_count?.ok_or_else(|| form.missing("MaxCount"))?;
+        if !(1..=max_count).contains(&min_count) || max_count > COUNT_MAX {
             let accepted = format!("1 to {COUNT_MAX}, and MaxCount is not less than MinCount");
-            return Err(form.refused("MinCount", &least.to_string(), &accepted));
+            return Err(form.invalid_value("MinCount", &min_count.to_string(), &accepted));
         }
         let client_token = form.text("ClientToken");
-        let [tags, of_volume] = tags::specified_for(form, ["instance", "volume"])?;
+        let [tags, volume_tags] = tags::parse_specifications(form, ["instance", "volume"])?;
         let volume = UpdateVolumeRequest {
-            tags: (!of_volume.is_empty()).then_some(Tags { tags: of_volume }),
+            tags: (!volume_tags.is_empty()).then_some(Tags { tags: volume_tags }),
             volume_type: form.take("BlockDeviceMapping.1.Ebs.VolumeType"),
             ..UpdateVolumeRequest::default()
         };
         Ok(Self {
-            request: CreateInstanceRequest { tags, ..request(form)? },
+            request: CreateInstanceRequest { tags, ..parse_request(form)? },
             volume,
-            least,
-            most,
+            min_count,
+            max_count,
             client_token,
         })
     }
 }
 
-fn request(form: &mut Form) -> Result<CreateInstanceRequest, Fault> {
+fn parse_request(form: &mut Form) -> Result<CreateInstanceRequest, Fault> {
     let (cpus, memory_mib) = match form.text("InstanceType").as_str() {
-        // What the image needs.
+        // Zero selects the image's defaults.
         "" => (0, 0),
         name => types::size(name)?,
     };
-    let mut placement = form.part("Placement");
-    placement.only("Tenancy", &["default"])?;
+    let mut placement = form.nested("Placement");
+    placement.allow_only("Tenancy", &["default"])?;
     let group = [placement.text("GroupId"), placement.text("GroupName")].concat();
-    let (zone, machine) = (placement.text("AvailabilityZone"), placement.text("HostId"));
-    placement.end()?;
+    let zone = placement.text("AvailabilityZone");
+    let node = placement.text("HostId");
+    placement.finish()?;
     for (option, value) in
         [("HttpEndpoint", "enabled"), ("HttpTokens", "optional"), ("HttpProtocolIpv6", "disabled")]
     {
-        form.only(&format!("MetadataOptions.{option}"), &[value])?;
+        form.allow_only(&format!("MetadataOptions.{option}"), &[value])?;
     }
-    // Nothing is metered.
+    // Ignored: CPU use is not metered.
     form.text("CreditSpecification.CpuCredits");
-    form.only("InstanceInitiatedShutdownBehavior", &["stop"])?;
+    form.allow_only("InstanceInitiatedShutdownBehavior", &["stop"])?;
     Ok(CreateInstanceRequest {
-        source: Some(Source::Image(ids::named(ids::IMAGE, &form.needed("ImageId")?))),
+        source: Some(Source::Image(ids::from_ec2(ids::IMAGE, &form.required("ImageId")?))),
         cpus,
         memory_mib,
         disk_bytes: disk_bytes(form)?,
         interfaces: interfaces(form)?,
         key_pairs: form.take("KeyName").into_iter().collect(),
         user_data: user_data(form)?,
-        group: ids::named(ids::GROUP, &group),
+        group: ids::from_ec2(ids::GROUP, &group),
         zone,
-        machine,
+        machine: node,
         ..CreateInstanceRequest::default()
     })
 }
 
 fn user_data(form: &mut Form) -> Result<Vec<u8>, Fault> {
     let decoded = STANDARD.decode(form.text("UserData"));
-    // It may have secrets, and is not shown.
-    decoded.map_err(|_none| form.refused("UserData", "a text", "Base64"))
+    // User data may contain secrets, so the error omits it.
+    decoded.map_err(|_error| form.invalid_value("UserData", "a text", "Base64"))
 }
 
-/// The size of the disk that an instance boots from; 0: that of the image.
+/// Returns the boot disk's size, or 0 to use the image's size.
 fn disk_bytes(form: &mut Form) -> Result<u64, Fault> {
     let mut size = 0;
     for mut mapping in form.list("BlockDeviceMapping")? {
         let device = mapping.text("DeviceName");
         if !ROOT_DEVICES.contains(&device.as_str()) {
             let accepted = format!("{ROOT_DEVICE} alone; other disks are volumes, which can be attached");
-            return Err(mapping.refused("DeviceName", &device, &accepted));
+            return Err(mapping.invalid_value("DeviceName", &device, &accepted));
         }
-        let mut ebs = mapping.part("Ebs");
-        ebs.only("DeleteOnTermination", &["true"])?;
-        // There is one kind.
+        let mut ebs = mapping.nested("Ebs");
+        ebs.allow_only("DeleteOnTermination", &["true"])?;
+        // There is only one volume type.
         ebs.text("VolumeType");
-        size = ebs.number("VolumeSize")?.map_or(size, bytes);
-        ebs.end()?;
-        mapping.end()?;
+        size = ebs.number("VolumeSize")?.map_or(size, gib_to_bytes);
+        ebs.finish()?;
+        mapping.finish()?;
     }
     Ok(size)
 }
 
-/// None: one in the project's only network.
+/// Parses the interfaces. An empty result requests one interface in the project's only network.
 fn interfaces(form: &mut Form) -> Result<Vec<InterfaceSpec>, Fault> {
-    let own = interface(form)?;
-    let listed = form.list("NetworkInterface")?.into_iter().map(numbered);
-    let mut listed = listed.collect::<Result<Vec<_>, Fault>>()?;
-    listed.sort_by_key(|(index, _)| *index);
-    let listed: Vec<_> = listed.into_iter().map(|(_, spec)| spec).collect();
-    match (own == InterfaceSpec::default(), listed.is_empty()) {
-        (true, _) => Ok(listed),
-        (false, true) => Ok(vec![own]),
+    let top_level = interface(form)?;
+    let explicit = form.list("NetworkInterface")?.into_iter().map(indexed_interface);
+    let mut explicit = explicit.collect::<Result<Vec<_>, Fault>>()?;
+    explicit.sort_by_key(|(index, _)| *index);
+    let explicit: Vec<_> = explicit.into_iter().map(|(_, spec)| spec).collect();
+    match (top_level == InterfaceSpec::default(), explicit.is_empty()) {
+        (true, _) => Ok(explicit),
+        (false, true) => Ok(vec![top_level]),
         (false, false) => {
-            let words = "Specify subnets and security groups for the instance or for its network interfaces, not for both";
-            Err(Fault::new(Code::InvalidParameterCombination, words))
+            let message = "Specify subnets and security groups for the instance or for its network interfaces, not for both";
+            Err(Fault::new(Code::InvalidParameterCombination, message))
         }
     }
 }
 
 fn interface(form: &mut Form) -> Result<InterfaceSpec, Fault> {
-    let groups = [form.texts("SecurityGroupId")?, form.texts("SecurityGroup")?].concat();
+    let groups = [form.string_list("SecurityGroupId")?, form.string_list("SecurityGroup")?].concat();
     Ok(InterfaceSpec {
-        network: ids::named(ids::NETWORK, &form.text("SubnetId")),
+        network: ids::from_ec2(ids::NETWORK, &form.text("SubnetId")),
         port: String::new(),
         address: form.text("PrivateIpAddress"),
-        security_groups: groups.iter().map(|group| ids::named(ids::SECURITY_GROUP, group)).collect(),
+        security_groups: groups.iter().map(|group| ids::from_ec2(ids::SECURITY_GROUP, group)).collect(),
     })
 }
 
-/// One of several interfaces, and at which place it is.
-fn numbered(mut form: Form) -> Result<(u32, InterfaceSpec), Fault> {
+/// Parses an element of `NetworkInterface` and its device index.
+fn indexed_interface(mut form: Form) -> Result<(u32, InterfaceSpec), Fault> {
     let index = form.number("DeviceIndex")?.unwrap_or_default();
-    let port = ids::named(ids::PORT, &form.text("NetworkInterfaceId"));
-    // A new port goes with the instance, and one that was there stays.
-    form.only("DeleteOnTermination", &[if port.is_empty() { "true" } else { "false" }])?;
+    let port = ids::from_ec2(ids::PORT, &form.text("NetworkInterfaceId"));
+    // A new port is deleted with the instance, and an existing one is kept.
+    form.allow_only("DeleteOnTermination", &[if port.is_empty() { "true" } else { "false" }])?;
     let spec = InterfaceSpec { port, ..interface(&mut form)? };
-    form.end().map(|()| (index, spec))
+    form.finish().map(|()| (index, spec))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LEAST: &str = "ImageId=debian&MinCount=1&MaxCount=1";
+    const MINIMAL_REQUEST: &str = "ImageId=debian&MinCount=1&MaxCount=1";
 
-    fn read(body: &str) -> Result<CreateInstanceRequest, String> {
-        let mut form = Form::read("", body).unwrap();
-        let read = LaunchSpec::read(&mut form).and_then(|order| form.end().map(|()| order.request));
-        read.map_err(|fault| fault.to_string())
+    fn parse(body: &str) -> Result<CreateInstanceRequest, String> {
+        let mut form = Form::parse("", body).unwrap();
+        let result = LaunchSpec::parse(&mut form).and_then(|spec| form.finish().map(|()| spec.request));
+        result.map_err(|fault| fault.to_string())
     }
 
-    /// As botocore 1.45 sends it.
+    /// The body is in the form that botocore 1.45 sends.
     #[test]
-    fn instance_is_what_boto3_asks_for() {
-        let request = read(
+    fn parses_boto3_request() {
+        let request = parse(
             "ImageId=ami-0193f2b45c6d7e8f9a0b1c2d3e4f5a6b&MinCount=1&MaxCount=2&InstanceType=t3.micro&KeyName=ada\
              &UserData=IyEvYmluL3NoCmVjaG8gaGk%3D&SubnetId=office&SecurityGroupId.1=web&SecurityGroup.1=default\
              &BlockDeviceMapping.1.DeviceName=%2Fdev%2Fsda1&BlockDeviceMapping.1.Ebs.VolumeSize=8\
@@ -201,20 +202,20 @@ mod tests {
     }
 
     #[test]
-    fn interfaces_are_in_their_order() {
-        let request = read(&format!(
-            "{LEAST}&NetworkInterface.1.DeviceIndex=1&NetworkInterface.1.NetworkInterfaceId=till&NetworkInterface.2.DeviceIndex=0\
+    fn interfaces_are_sorted_by_device_index() {
+        let request = parse(&format!(
+            "{MINIMAL_REQUEST}&NetworkInterface.1.DeviceIndex=1&NetworkInterface.1.NetworkInterfaceId=till&NetworkInterface.2.DeviceIndex=0\
              &NetworkInterface.2.SubnetId=office&NetworkInterface.2.SecurityGroupId.1=web\
              &NetworkInterface.2.AssociatePublicIpAddress=false&NetworkInterface.2.DeleteOnTermination=true"
         ));
         let interfaces = request.unwrap().interfaces;
         assert_eq!((interfaces[0].network.as_str(), interfaces[1].port.as_str()), ("office", "till"));
-        assert!(read(LEAST).unwrap().interfaces.is_empty());
+        assert!(parse(MINIMAL_REQUEST).unwrap().interfaces.is_empty());
     }
 
     #[test]
-    fn what_would_be_otherwise_than_asked_for_is_refused() {
-        for (wrong, refusal) in [
+    fn rejects_unsupported_parameters() {
+        for (parameters, expected) in [
             (
                 "BlockDeviceMapping.1.DeviceName=/dev/sdb",
                 "InvalidParameterValue: BlockDeviceMapping.1.DeviceName",
@@ -237,17 +238,17 @@ mod tests {
             ),
             ("IamInstanceProfile.Name=admin", "UnsupportedOperation: The parameter IamInstanceProfile.Name"),
         ] {
-            let refused = read(&format!("{LEAST}&{wrong}")).unwrap_err();
-            assert!(refused.starts_with(refusal), "{refused}");
+            let error = parse(&format!("{MINIMAL_REQUEST}&{parameters}")).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
         }
-        for (counts, refusal) in [
+        for (counts, expected) in [
             ("MinCount=1", "MissingParameter: The request must contain the parameter MaxCount"),
             ("MinCount=2&MaxCount=1", "InvalidParameterValue: MinCount"),
             ("MinCount=0&MaxCount=1", "InvalidParameterValue: MinCount"),
             ("MinCount=1&MaxCount=101", "InvalidParameterValue: MinCount"),
         ] {
-            let refused = read(&format!("ImageId=debian&{counts}")).unwrap_err();
-            assert!(refused.starts_with(refusal), "{refused}");
+            let error = parse(&format!("ImageId=debian&{counts}")).unwrap_err();
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -1,155 +1,165 @@
-//! Instances with all that they have, from the first request to the last answer.
+//! The lifecycle of instances, volumes and key pairs through the EC2 API.
 
 use uuid::Uuid;
 
 use super::*;
 use crate::{
-    editor::{CreateImage, ForgetInstance},
+    editor::{CreateImage, PurgeInstance},
     spec::examples::image,
 };
 
 const RUN: &str = "Action=RunInstances&ImageId=debian&InstanceType=t2.micro&ClientToken=1&TagSpecification.1.ResourceType=instance\
                    &TagSpecification.1.Tag.1.Key=Name&TagSpecification.1.Tag.1.Value=web";
 
-/// An instance's own id, which is behind the one that clients know.
-fn own(id: &str) -> Uuid {
+/// Extracts the UUID from an EC2 instance ID.
+fn instance_uuid(id: &str) -> Uuid {
     id.strip_prefix("i-").unwrap().parse().unwrap()
 }
 
-impl Site {
-    async fn image(&self) {
-        self.node.edit(&CreateImage { id: Uuid::now_v7(), record: image("debian") }).await;
+impl Ec2Fixture {
+    async fn create_image(&self) {
+        self.server.edit(&CreateImage { id: Uuid::now_v7(), record: image("debian") }).await;
     }
 
-    /// The machine says that it has made all orders to an instance real so far, and some more.
-    async fn runs(&self, id: &str) {
-        self.node.tell(&own(id).to_string(), (9, GuestState::Running), "").await;
-        self.until(id, "running").await;
+    /// Reports the instance as running, at a generation high enough to cover later changes too.
+    async fn report_running(&self, id: &str) {
+        self.server.report(&instance_uuid(id).to_string(), (9, GuestState::Running), "").await;
+        self.wait_for_state(id, "running").await;
     }
 
-    /// Waits until an instance is described like this.
-    async fn until(&self, id: &str, condition: &str) {
-        let described = async {
+    /// Waits until `DescribeInstances` shows the given state.
+    async fn wait_for_state(&self, id: &str, state: &str) {
+        let poll = async {
             let body = format!("Action=DescribeInstances&InstanceId.1={id}");
-            while text(&self.send(("PKvic", &secret("PKvic")), &body).await.1, "name") != condition {
+            while text(&self.send(("PKvic", &secret("PKvic")), &body).await.1, "name") != state {
                 sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(TIMEOUT, described).await.unwrap();
+        timeout(TIMEOUT, poll).await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn instances_are_described_beyond_their_end() {
-    let site = Site::start().await;
-    site.image().await;
-    let made = site.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=2")).await;
-    let ids = all(&made, "instanceId");
-    assert_eq!((ids.len(), all(&made, "privateDnsName")), (2, vec!["web-1".to_owned(), "web-2".to_owned()]));
-    assert_eq!((text(&made, "ownerId").as_str(), text(&made, "name").as_str()), ("100000000001", "pending"));
-    // The answer was lost, and the client asks again.
-    let again = site.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=2")).await;
-    assert_eq!(all(&again, "instanceId"), ids);
+async fn terminated_instances_are_still_described() {
+    let fixture = Ec2Fixture::start().await;
+    fixture.create_image().await;
+    let created = fixture.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=2")).await;
+    let ids = all_texts(&created, "instanceId");
+    assert_eq!(
+        (ids.len(), all_texts(&created, "privateDnsName")),
+        (2, vec!["web-1".to_owned(), "web-2".to_owned()])
+    );
+    assert_eq!(
+        (text(&created, "ownerId").as_str(), text(&created, "name").as_str()),
+        ("100000000001", "pending")
+    );
+    // The client retries after losing the response.
+    let retry = fixture.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=2")).await;
+    assert_eq!(all_texts(&retry, "instanceId"), ids);
 
-    let [first, second] = &ids[..] else { panic!("there are not two: {ids:?}") };
-    site.runs(first).await;
-    let status = site.call("PKvic", "Action=DescribeInstanceStatus").await;
-    assert_eq!(all(&status, "instanceId"), [first.as_str()]);
-    let named = "Action=DescribeInstances&Filter.1.Name=tag:Name&Filter.1.Value.1=w*&Filter.2.Name=instance-state-name";
-    let found = site.call("PKvic", &format!("{named}&Filter.2.Value.1=pending")).await;
-    assert_eq!(all(&found, "instanceId"), [second.as_str()]);
-    assert_eq!(text(&found, "instanceType"), "t2.micro");
+    let [first, second] = &ids[..] else { panic!("expected two instances: {ids:?}") };
+    fixture.report_running(first).await;
+    let status = fixture.call("PKvic", "Action=DescribeInstanceStatus").await;
+    assert_eq!(all_texts(&status, "instanceId"), [first.as_str()]);
+    let query = "Action=DescribeInstances&Filter.1.Name=tag:Name&Filter.1.Value.1=w*&Filter.2.Name=instance-state-name";
+    let response = fixture.call("PKvic", &format!("{query}&Filter.2.Value.1=pending")).await;
+    assert_eq!(all_texts(&response, "instanceId"), [second.as_str()]);
+    assert_eq!(text(&response, "instanceType"), "t2.micro");
 
     let both = format!("InstanceId.1={first}&InstanceId.2={second}");
-    let terminated = site.call("PKeve", &format!("Action=TerminateInstances&{both}")).await;
-    assert_eq!(all(&terminated, "name"), ["shutting-down", "running", "shutting-down", "pending"]);
-    // Their machine has nothing of them left.
+    let terminated = fixture.call("PKeve", &format!("Action=TerminateInstances&{both}")).await;
+    assert_eq!(all_texts(&terminated, "name"), ["shutting-down", "running", "shutting-down", "pending"]);
+    // The node finishes deleting the instances.
     for id in &ids {
-        site.node.edit(&ForgetInstance { id: own(id) }).await;
-        site.until(id, "terminated").await;
+        fixture.server.edit(&PurgeInstance { id: instance_uuid(id) }).await;
+        fixture.wait_for_state(id, "terminated").await;
     }
-    let again = site.call("PKeve", &format!("Action=TerminateInstances&{both}")).await;
-    assert_eq!(all(&again, "name"), ["terminated"; 4]);
+    let retry = fixture.call("PKeve", &format!("Action=TerminateInstances&{both}")).await;
+    assert_eq!(all_texts(&retry, "name"), ["terminated"; 4]);
     let start = format!("Action=StartInstances&{both}");
-    assert_eq!(site.refused("PKeve", &start).await, "IncorrectInstanceState");
-    assert_eq!(site.refused("PKmax", &start).await, "InvalidInstanceID.NotFound");
-    site.stop().await;
+    assert_eq!(fixture.error_code("PKeve", &start).await, "IncorrectInstanceState");
+    assert_eq!(fixture.error_code("PKmax", &start).await, "InvalidInstanceID.NotFound");
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn there_are_as_many_as_there_have_to_be_or_none() {
-    let site = Site::start().await;
-    site.image().await;
-    // The machine has four processors.
+async fn launch_below_min_count_is_rolled_back() {
+    let fixture = Ec2Fixture::start().await;
+    fixture.create_image().await;
+    // The node has four vCPUs.
     assert_eq!(
-        site.refused("PKeve", &format!("{RUN}&MinCount=5&MaxCount=5")).await,
+        fixture.error_code("PKeve", &format!("{RUN}&MinCount=5&MaxCount=5")).await,
         "InsufficientInstanceCapacity"
     );
-    let left = site.call("PKeve", "Action=DescribeInstances").await;
-    assert_eq!(all(&left, "name"), ["shutting-down"; 4]);
-    for id in all(&left, "instanceId") {
-        site.node.edit(&ForgetInstance { id: own(&id) }).await;
+    let remaining = fixture.call("PKeve", "Action=DescribeInstances").await;
+    assert_eq!(all_texts(&remaining, "name"), ["shutting-down"; 4]);
+    for id in all_texts(&remaining, "instanceId") {
+        fixture.server.edit(&PurgeInstance { id: instance_uuid(&id) }).await;
     }
-    let made = site.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=5")).await;
-    assert_eq!(all(&made, "name"), ["pending"; 4]);
-    site.stop().await;
+    let created = fixture.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=5")).await;
+    assert_eq!(all_texts(&created, "name"), ["pending"; 4]);
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volumes_come_and_go_while_an_instance_runs() {
-    let site = Site::start().await;
-    site.image().await;
+async fn volume_attaches_to_and_detaches_from_running_instance() {
+    let fixture = Ec2Fixture::start().await;
+    fixture.create_image().await;
     let create = |gib: u8| format!("Action=CreateVolume&AvailabilityZone=default&Size={gib}&ClientToken=2");
-    let volume = text(&site.call("PKeve", &create(3)).await, "volumeId");
-    assert_eq!(text(&site.call("PKeve", &create(3)).await, "volumeId"), volume);
-    assert_eq!(site.refused("PKeve", &create(4)).await, "IdempotentParameterMismatch");
+    let volume = text(&fixture.call("PKeve", &create(3)).await, "volumeId");
+    assert_eq!(text(&fixture.call("PKeve", &create(3)).await, "volumeId"), volume);
+    assert_eq!(fixture.error_code("PKeve", &create(4)).await, "IdempotentParameterMismatch");
     let tag = format!("Action=CreateTags&ResourceId.1={volume}&Tag.1.Key=team&Tag.1.Value=shop");
-    site.call("PKeve", &tag).await;
+    fixture.call("PKeve", &tag).await;
 
-    let instance = text(&site.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=1")).await, "instanceId");
-    site.runs(&instance).await;
-    let of = format!("VolumeId={volume}&InstanceId={instance}");
-    site.call("PKeve", &format!("Action=AttachVolume&{of}&Device=/dev/sdf")).await;
-    let listed = "Action=DescribeVolumes&Filter.1.Name=tag:team&Filter.1.Value.1=shop";
-    let found = site.call("PKvic", listed).await;
-    assert_eq!(all(&found, "status"), ["in-use", "attached"]);
-    assert_eq!((text(&found, "device"), text(&found, "size")), ("/dev/sdf".to_owned(), "3".to_owned()));
-    assert_eq!(site.refused("PKeve", &format!("Action=DeleteVolume&VolumeId={volume}")).await, "VolumeInUse");
-    let detached = site.call("PKeve", &format!("Action=DetachVolume&{of}")).await;
+    let instance = text(&fixture.call("PKeve", &format!("{RUN}&MinCount=1&MaxCount=1")).await, "instanceId");
+    fixture.report_running(&instance).await;
+    let target = format!("VolumeId={volume}&InstanceId={instance}");
+    fixture.call("PKeve", &format!("Action=AttachVolume&{target}&Device=/dev/sdf")).await;
+    let list_query = "Action=DescribeVolumes&Filter.1.Name=tag:team&Filter.1.Value.1=shop";
+    let response = fixture.call("PKvic", list_query).await;
+    assert_eq!(all_texts(&response, "status"), ["in-use", "attached"]);
+    assert_eq!((text(&response, "device"), text(&response, "size")), ("/dev/sdf".to_owned(), "3".to_owned()));
+    assert_eq!(
+        fixture.error_code("PKeve", &format!("Action=DeleteVolume&VolumeId={volume}")).await,
+        "VolumeInUse"
+    );
+    let detached = fixture.call("PKeve", &format!("Action=DetachVolume&{target}")).await;
     assert_eq!(text(&detached, "status"), "detached");
 
-    let tags = site.call("PKvic", "Action=DescribeTags&Filter.1.Name=key&Filter.1.Value.1=*e*").await;
-    assert_eq!(all(&tags, "resourceId"), [instance, volume.clone()]);
-    site.call("PKeve", &format!("Action=DeleteTags&ResourceId.1={volume}&Tag.1.Key=team&Tag.1.Value=lab"))
+    let tags = fixture.call("PKvic", "Action=DescribeTags&Filter.1.Name=key&Filter.1.Value.1=*e*").await;
+    assert_eq!(all_texts(&tags, "resourceId"), [instance, volume.clone()]);
+    fixture
+        .call("PKeve", &format!("Action=DeleteTags&ResourceId.1={volume}&Tag.1.Key=team&Tag.1.Value=lab"))
         .await;
-    assert_eq!(all(&site.call("PKvic", listed).await, "volumeId"), [volume.as_str()]);
-    site.call("PKeve", &format!("Action=DeleteTags&ResourceId.1={volume}&Tag.1.Key=team")).await;
-    assert!(all(&site.call("PKvic", listed).await, "volumeId").is_empty());
-    site.call("PKeve", &format!("Action=DeleteVolume&VolumeId={volume}")).await;
-    site.stop().await;
+    assert_eq!(all_texts(&fixture.call("PKvic", list_query).await, "volumeId"), [volume.as_str()]);
+    fixture.call("PKeve", &format!("Action=DeleteTags&ResourceId.1={volume}&Tag.1.Key=team")).await;
+    assert!(all_texts(&fixture.call("PKvic", list_query).await, "volumeId").is_empty());
+    fixture.call("PKeve", &format!("Action=DeleteVolume&VolumeId={volume}")).await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn private_key_is_told_once() {
-    let site = Site::start().await;
+async fn private_key_is_returned_only_once() {
+    let fixture = Ec2Fixture::start().await;
     let create = "Action=CreateKeyPair&KeyName=ada";
-    let made = site.call("PKeve", create).await;
-    assert!(text(&made, "keyMaterial").starts_with("-----BEGIN OPENSSH PRIVATE KEY-----"), "{made}");
-    assert_eq!(site.refused("PKeve", create).await, "InvalidKeyPair.Duplicate");
-    assert_eq!(site.refused("PKeve", &format!("{create}&KeyType=rsa")).await, "InvalidParameterValue");
-    let found = site.call("PKvic", "Action=DescribeKeyPairs&KeyName.1=ada&IncludePublicKey=true").await;
-    assert_eq!(text(&found, "keyFingerprint"), text(&made, "keyFingerprint"));
-    assert_eq!(text(&found, "keyType"), "ed25519");
-    assert!(!found.contains("PRIVATE") && text(&found, "publicKey").ends_with(" ada"), "{found}");
+    let created = fixture.call("PKeve", create).await;
+    assert!(text(&created, "keyMaterial").starts_with("-----BEGIN OPENSSH PRIVATE KEY-----"), "{created}");
+    assert_eq!(fixture.error_code("PKeve", create).await, "InvalidKeyPair.Duplicate");
+    assert_eq!(fixture.error_code("PKeve", &format!("{create}&KeyType=rsa")).await, "InvalidParameterValue");
+    let response = fixture.call("PKvic", "Action=DescribeKeyPairs&KeyName.1=ada&IncludePublicKey=true").await;
+    assert_eq!(text(&response, "keyFingerprint"), text(&created, "keyFingerprint"));
+    assert_eq!(text(&response, "keyType"), "ed25519");
+    assert!(!response.contains("PRIVATE") && text(&response, "publicKey").ends_with(" ada"), "{response}");
 
     let import = "Action=ImportKeyPair&KeyName=eve&PublicKeyMaterial=YQ%3D%3D";
-    assert_eq!(site.refused("PKeve", import).await, "InvalidKey.Format");
+    assert_eq!(fixture.error_code("PKeve", import).await, "InvalidKey.Format");
     for _ in 0..2 {
-        site.call("PKeve", "Action=DeleteKeyPair&KeyName=ada").await;
+        fixture.call("PKeve", "Action=DeleteKeyPair&KeyName=ada").await;
     }
     assert_eq!(
-        site.refused("PKvic", "Action=DescribeKeyPairs&KeyName.1=ada").await,
+        fixture.error_code("PKvic", "Action=DescribeKeyPairs&KeyName.1=ada").await,
         "InvalidKeyPair.NotFound"
     );
-    site.stop().await;
+    fixture.stop().await;
 }

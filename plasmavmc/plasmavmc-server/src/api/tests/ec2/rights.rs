@@ -1,8 +1,8 @@
-//! Whose key it is decides what they may do.
+//! Authorization of EC2 requests by access key.
 
 use super::*;
 
-/// All actions, with as little as they need, and whether they change something.
+/// Actions with their minimal parameters, and whether they write.
 const ACTIONS: [(&str, bool); 25] = [
     ("AttachVolume&VolumeId=a&InstanceId=b", true),
     ("CreateKeyPair&KeyName=a", true),
@@ -32,39 +32,42 @@ const ACTIONS: [(&str, bool); 25] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reader_changes_nothing_and_strangers_see_nothing() {
-    let site = Site::start().await;
-    for (action, is_change) in ACTIONS {
+async fn rejects_bad_credentials_and_writes_with_read_only_key() {
+    let fixture = Ec2Fixture::start().await;
+    for (action, is_write) in ACTIONS {
         let body = format!("Action={action}&Version=2016-11-15");
-        for stranger in [("PKeve", "guessed"), ("PKnobody", "guessed")] {
-            let (status, answer) = site.send(stranger, &body).await;
-            assert_eq!((status, text(&answer, "Code").as_str()), (StatusCode::UNAUTHORIZED, "AuthFailure"));
+        for bad_credentials in [("PKeve", "guessed"), ("PKnobody", "guessed")] {
+            let (status, response) = fixture.send(bad_credentials, &body).await;
+            assert_eq!((status, text(&response, "Code").as_str()), (StatusCode::UNAUTHORIZED, "AuthFailure"));
         }
-        let trial = format!("{body}&DryRun=true");
-        let expected = if is_change { "UnauthorizedOperation" } else { "DryRunOperation" };
-        assert_eq!(site.refused("PKvic", &trial).await, expected, "{action}");
-        assert_eq!(site.refused("PKeve", &trial).await, "DryRunOperation", "{action}");
+        let dry_run = format!("{body}&DryRun=true");
+        let expected = if is_write { "UnauthorizedOperation" } else { "DryRunOperation" };
+        assert_eq!(fixture.error_code("PKvic", &dry_run).await, expected, "{action}");
+        assert_eq!(fixture.error_code("PKeve", &dry_run).await, "DryRunOperation", "{action}");
     }
     let unsigned = http::Request::post("/").header("host", HOST).body(Body::from("Action=DescribeInstances"));
-    let (status, answer) = site.answer(unsigned.unwrap()).await;
-    assert_eq!((status, text(&answer, "Code").as_str()), (StatusCode::UNAUTHORIZED, "AuthFailure"));
-    assert_eq!(site.refused("PKeve", "Action=CreateVpc").await, "InvalidAction");
-    assert_eq!(site.refused("PKeve", "Action=DescribeRegions&Colour=red").await, "UnsupportedOperation");
-    site.stop().await;
+    let (status, response) = fixture.send_raw(unsigned.unwrap()).await;
+    assert_eq!((status, text(&response, "Code").as_str()), (StatusCode::UNAUTHORIZED, "AuthFailure"));
+    assert_eq!(fixture.error_code("PKeve", "Action=CreateVpc").await, "InvalidAction");
+    assert_eq!(
+        fixture.error_code("PKeve", "Action=DescribeRegions&Colour=red").await,
+        "UnsupportedOperation"
+    );
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_another_project_has_is_not_there() {
-    let site = Site::start().await;
-    let volume = site.call("PKeve", "Action=CreateVolume&Size=1&AvailabilityZone=default").await;
+async fn other_projects_volumes_are_not_found() {
+    let fixture = Ec2Fixture::start().await;
+    let volume = fixture.call("PKeve", "Action=CreateVolume&Size=1&AvailabilityZone=default").await;
     let volume = text(&volume, "volumeId");
-    assert!(site.call("PKmax", "Action=DescribeVolumes").await.contains("<volumeSet></volumeSet>"));
+    assert!(fixture.call("PKmax", "Action=DescribeVolumes").await.contains("<volumeSet></volumeSet>"));
     for action in ["DescribeVolumes&VolumeId.1", "DeleteVolume&VolumeId", "DetachVolume&VolumeId"] {
         assert_eq!(
-            site.refused("PKmax", &format!("Action={action}={volume}")).await,
+            fixture.error_code("PKmax", &format!("Action={action}={volume}")).await,
             "InvalidVolume.NotFound"
         );
     }
-    assert_eq!(text(&site.call("PKvic", "Action=DescribeVolumes").await, "volumeId"), volume);
-    site.stop().await;
+    assert_eq!(text(&fixture.call("PKvic", "Action=DescribeVolumes").await, "volumeId"), volume);
+    fixture.stop().await;
 }

@@ -1,4 +1,4 @@
-//! What comes next, case by case.
+//! Tests of the steps planned in specific situations.
 
 use super::*;
 use crate::{
@@ -13,34 +13,37 @@ const PORT: Uuid = Uuid::from_u128(3);
 const SNAPSHOT: Uuid = Uuid::from_u128(4);
 const IMAGE: Uuid = Uuid::from_u128(5);
 
-/// An instance with a disk and a port, changed like this.
-fn wanted(change: impl FnOnce(&mut InstanceRecord)) -> Arc<Instance> {
+/// Returns an instance with one disk and one port, after applying `change` to its record.
+fn desired_instance(change: impl FnOnce(&mut InstanceRecord)) -> Arc<Instance> {
     let mut record = examples::instance(&[DISK], &[PORT]);
     change(&mut record);
-    planned(&record, &[DISK, OTHER], &[])
+    planned_instance(&record, &[DISK, OTHER], &[])
 }
 
-/// What there is when it runs as it was wanted first.
+/// Returns the observed state after the unmodified instance has started.
 fn running(now: Instant) -> ObservedState {
-    let (mut observed, mut now) = (ObservedState::default(), now);
-    play_on(&mut observed, Some(&wanted(|_| {})), &mut now);
+    let mut observed = ObservedState::default();
+    let mut now = now;
+    run_until_settled(&mut observed, Some(&desired_instance(|_| {})), &mut now);
     assert!(observed.run.is_some());
     observed
 }
 
 #[test]
-fn what_a_guest_needs_is_made_ready_at_the_same_time() {
-    let (mut observed, now, instance) = (ObservedState::default(), Instant::now(), wanted(|_| {}));
-    let first = vec![Step::Disk(DISK), Step::Port(PORT), Step::Seed];
-    assert_eq!(next(Some(&instance), &observed, now), Next::Do(first.clone()));
-    first.into_iter().for_each(|step| play(&mut observed, step, Some(&instance), now));
-    assert_eq!(next(Some(&instance), &observed, now), one(Step::Start));
-    play(&mut observed, Step::Start, Some(&instance), now);
+fn resources_are_prepared_concurrently() {
+    let mut observed = ObservedState::default();
+    let now = Instant::now();
+    let instance = desired_instance(|_| {});
+    let initial_steps = vec![Step::Disk(DISK), Step::Port(PORT), Step::Seed];
+    assert_eq!(next(Some(&instance), &observed, now), Next::Do(initial_steps.clone()));
+    initial_steps.into_iter().for_each(|step| simulate_step(&mut observed, step, Some(&instance), now));
+    assert_eq!(next(Some(&instance), &observed, now), single(Step::Start));
+    simulate_step(&mut observed, Step::Start, Some(&instance), now);
     assert_eq!(next(Some(&instance), &observed, now), Next::Settled);
 }
 
 #[test]
-fn each_change_of_an_instance_that_runs_has_its_steps() {
+fn changes_to_running_instance_yield_expected_steps() {
     type Change = fn(&mut InstanceRecord);
     let now = Instant::now();
     let disk = |volume| examples::instance(&[volume], &[]).disks[0];
@@ -65,74 +68,83 @@ fn each_change_of_an_instance_that_runs_has_its_steps() {
         ),
     ];
     for (change, expected) in cases {
-        let (mut observed, mut now) = (running(now), now);
-        assert_eq!(play_on(&mut observed, Some(&wanted(change)), &mut now), expected);
+        let mut observed = running(now);
+        let mut now = now;
+        assert_eq!(run_until_settled(&mut observed, Some(&desired_instance(change)), &mut now), expected);
     }
-    let (mut observed, mut now) = (running(now), now);
-    let attached = wanted(|record| record.disks.push(disk(OTHER)));
-    let steps = play_on(&mut observed, Some(&attached), &mut now);
+    let mut observed = running(now);
+    let mut now = now;
+    let attached = desired_instance(|record| record.disks.push(disk(OTHER)));
+    let steps = run_until_settled(&mut observed, Some(&attached), &mut now);
     assert_eq!(steps, [Step::Disk(OTHER), Step::AddDisk(OTHER)]);
 }
 
 #[test]
-fn guest_is_asked_again_and_again_until_its_time_is_over() {
+fn power_button_is_pressed_until_shutdown_timeout() {
     let mut now = Instant::now();
-    let (mut observed, begin) = (running(now), now);
-    let stopped = wanted(|record| (record.power, record.patience_s) = (Power::Off, 5));
-    let steps = play_on(&mut observed, Some(&stopped), &mut now);
+    let mut observed = running(now);
+    let start = now;
+    let stopped = desired_instance(|record| (record.power, record.patience_s) = (Power::Off, 5));
+    let steps = run_until_settled(&mut observed, Some(&stopped), &mut now);
     assert_eq!(steps.len(), 6, "{steps:?}");
     assert!(steps[..5].iter().all(|step| *step == Step::PressPowerButton));
-    assert_eq!((steps[5], now - begin), (Step::SwitchOff, Duration::from_secs(5)));
+    assert_eq!((steps[5], now - start), (Step::SwitchOff, Duration::from_secs(5)));
 }
 
 #[test]
-fn guest_that_switches_itself_off_rests_until_something_else_is_wanted() {
+fn guest_that_powered_itself_off_stays_off_until_next_generation() {
     let mut now = Instant::now();
-    let (mut observed, instance) = (running(now), wanted(|_| {}));
-    observed.end(GuestExit::SwitchedOff, (1, 0), now);
+    let mut observed = running(now);
+    let instance = desired_instance(|_| {});
+    observed.on_guest_exit(GuestExit::SwitchedOff, (1, 0), now);
     assert_eq!(next(Some(&instance), &observed, now), Next::Settled);
-    let again = wanted(|record| record.generation = 2);
-    assert_eq!(play_on(&mut observed, Some(&again), &mut now), [Step::Seed, Step::Start]);
-    // It was to restart, and has ended before anybody could ask it to.
-    observed.end(GuestExit::SwitchedOff, (3, 1), now);
-    let restarted = wanted(|record| (record.generation, record.restarts) = (3, 1));
-    assert_eq!(play_on(&mut observed, Some(&restarted), &mut now), [Step::Seed, Step::Start]);
+    let next_generation = desired_instance(|record| record.generation = 2);
+    assert_eq!(run_until_settled(&mut observed, Some(&next_generation), &mut now), [Step::Seed, Step::Start]);
+    // A restart was requested, and the guest exited before the power button was pressed.
+    observed.on_guest_exit(GuestExit::SwitchedOff, (3, 1), now);
+    let restarted = desired_instance(|record| (record.generation, record.restarts) = (3, 1));
+    assert_eq!(run_until_settled(&mut observed, Some(&restarted), &mut now), [Step::Seed, Step::Start]);
 }
 
 #[test]
-fn guest_that_crashes_is_started_again_some_times() {
+fn crashed_guest_restarts_with_backoff_up_to_limit() {
     let mut now = Instant::now();
-    let (mut observed, instance) = (running(now), wanted(|_| {}));
+    let mut observed = running(now);
+    let instance = desired_instance(|_| {});
     let crash = |observed: &mut ObservedState, now| {
-        observed.end(GuestExit::Failed("no memory".to_owned()), (1, 0), now)
+        observed.on_guest_exit(GuestExit::Failed("no memory".to_owned()), (1, 0), now)
     };
     for count in 1..CRASHES_MAX {
         crash(&mut observed, now);
-        let before = now;
-        assert_eq!(play_on(&mut observed, Some(&instance), &mut now), [Step::Seed, Step::Start], "{count}");
-        let pause = if count == 1 { 0 } else { 1 << (count - 2) };
-        assert_eq!(now - before, Duration::from_secs(pause));
+        let crashed_at = now;
+        assert_eq!(
+            run_until_settled(&mut observed, Some(&instance), &mut now),
+            [Step::Seed, Step::Start],
+            "{count}"
+        );
+        let delay_s = if count == 1 { 0 } else { 1 << (count - 2) };
+        assert_eq!(now - crashed_at, Duration::from_secs(delay_s));
     }
     crash(&mut observed, now);
     assert_eq!(next(Some(&instance), &observed, now), Next::Settled);
-    let again = wanted(|record| record.generation = 2);
-    assert_eq!(play_on(&mut observed, Some(&again), &mut now), [Step::Seed, Step::Start]);
-    // It has run for long, so this is another matter.
-    observed.crash = Some(Crash { generation: 2, count: 4, at: now, why: String::new() });
+    let next_generation = desired_instance(|record| record.generation = 2);
+    assert_eq!(run_until_settled(&mut observed, Some(&next_generation), &mut now), [Step::Seed, Step::Start]);
+    // A crash after a long uptime resets the count.
+    observed.crash = Some(Crash { generation: 2, count: 4, at: now, reason: String::new() });
     now += Duration::from_secs(3_600);
-    observed.end(GuestExit::Killed, (2, 0), now);
+    observed.on_guest_exit(GuestExit::Killed, (2, 0), now);
     assert_eq!(observed.crash.unwrap().count, 1);
 }
 
 #[test]
-fn disks_go_back_while_the_guest_is_off_and_only_once() {
+fn restore_runs_once_with_guest_powered_off() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[]);
     record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT });
-    // Nobody needs the snapshot afterwards.
-    let instance = planned(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
+    // The snapshot is also being deleted, which must wait for the restore.
+    let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
     let mut observed = running(now);
-    let steps = play_on(&mut observed, Some(&instance), &mut now);
+    let steps = run_until_settled(&mut observed, Some(&instance), &mut now);
     let expected = [
         Step::CheckRestore(SNAPSHOT),
         Step::SwitchOff,
@@ -142,127 +154,143 @@ fn disks_go_back_while_the_guest_is_off_and_only_once() {
         Step::ForgetSnapshot(SNAPSHOT),
     ];
     assert_eq!(steps[..6], expected);
-    assert!(observed.run.is_some() && play_on(&mut observed, Some(&instance), &mut now).is_empty());
+    assert!(observed.run.is_some() && run_until_settled(&mut observed, Some(&instance), &mut now).is_empty());
 }
 
 #[test]
 fn snapshot_is_taken_before_anything_else_changes() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[PORT]);
-    (record.power, record.patience_s) = (Power::Off, 0);
-    let instance = planned(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Wanted)]);
+    record.power = Power::Off;
+    record.patience_s = 0;
+    let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Wanted)]);
     let expected = [Step::TakeSnapshot(SNAPSHOT), Step::EndSnapshot(SNAPSHOT), Step::SwitchOff];
-    assert_eq!(play_on(&mut running(now), Some(&instance), &mut now), expected);
-    // One that is off, and has never run.
+    assert_eq!(run_until_settled(&mut running(now), Some(&instance), &mut now), expected);
+    // An instance that has never run needs its disk prepared first.
     let expected = [Step::Disk(DISK), Step::TakeSnapshot(SNAPSHOT), Step::EndSnapshot(SNAPSHOT)];
-    assert_eq!(play_on(&mut ObservedState::default(), Some(&instance), &mut now), expected);
+    assert_eq!(run_until_settled(&mut ObservedState::default(), Some(&instance), &mut now), expected);
 }
 
 #[test]
-fn volume_that_has_grown_grows_where_it_is_open() {
+fn resize_goes_through_guest_only_while_running() {
     let now = Instant::now();
     let mut observed = running(now);
     observed.sizes.insert(DISK, 1 << 20);
-    assert_eq!(next(Some(&wanted(|_| {})), &observed, now), one(Step::GrowDisk(DISK)));
+    assert_eq!(next(Some(&desired_instance(|_| {})), &observed, now), single(Step::GrowDisk(DISK)));
     observed.run = None;
-    assert_eq!(next(Some(&wanted(|_| {})), &observed, now), Next::Do(vec![Step::Disk(DISK), Step::Seed]));
+    assert_eq!(
+        next(Some(&desired_instance(|_| {})), &observed, now),
+        Next::Do(vec![Step::Disk(DISK), Step::Seed])
+    );
 }
 
 #[test]
 fn instance_without_a_disk_boots_a_kernel() {
-    let (mut cloud, id, now) = (Cloud::new(), Uuid::now_v7(), Instant::now());
-    cloud.put(Kind::Instance, id, &InstanceRecord { image: Some(IMAGE), ..examples::instance(&[], &[]) });
+    let mut fixture = PlanFixture::new();
+    let id = Uuid::now_v7();
+    let now = Instant::now();
+    fixture.put(Kind::Instance, id, &InstanceRecord { image: Some(IMAGE), ..examples::instance(&[], &[]) });
     let expected = Next::Do(vec![Step::Kernel(IMAGE), Step::Seed]);
-    // It fails where there is no such image any more.
-    assert_eq!(next(Some(&cloud.instance(id)), &ObservedState::default(), now), expected);
-    cloud.put(Kind::Image, IMAGE, &examples::image(Format::Kernel));
-    assert_eq!(next(Some(&cloud.instance(id)), &ObservedState::default(), now), expected);
-    cloud.put(Kind::Image, IMAGE, &examples::image(Format::Raw));
-    assert_eq!(kernel(&cloud.instance(id)), None);
+    // Without an image record the step is still planned, and would fail when executed.
+    assert_eq!(next(Some(&fixture.instance(id)), &ObservedState::default(), now), expected);
+    fixture.put(Kind::Image, IMAGE, &examples::image(Format::Kernel));
+    assert_eq!(next(Some(&fixture.instance(id)), &ObservedState::default(), now), expected);
+    fixture.put(Kind::Image, IMAGE, &examples::image(Format::Raw));
+    assert_eq!(kernel_image(&fixture.instance(id)), None);
 }
 
 #[test]
-fn guest_of_an_instance_that_is_not_here_goes_without_its_disks() {
+fn unassigned_guest_is_removed_without_touching_disks() {
     let mut now = Instant::now();
-    assert_eq!(play_on(&mut running(now), None, &mut now), [Step::SwitchOff, Step::ForgetGuest]);
-    let unsure = ObservedState { is_unsure: true, ..ObservedState::default() };
-    assert_eq!(next(None, &unsure, now), one(Step::Find));
-    assert_eq!(next(Some(&wanted(|_| {})), &unsure, now), one(Step::Find));
+    assert_eq!(run_until_settled(&mut running(now), None, &mut now), [Step::SwitchOff, Step::ForgetGuest]);
+    let unknown_state = ObservedState { is_guest_unknown: true, ..ObservedState::default() };
+    assert_eq!(next(None, &unknown_state, now), single(Step::Find));
+    assert_eq!(next(Some(&desired_instance(|_| {})), &unknown_state, now), single(Step::Find));
 }
 
 #[test]
-fn instance_that_recovers_runs_only_while_its_machine_has_the_lease() {
-    let (mut observed, mut now) = (ObservedState::default(), Instant::now());
-    let recovers = wanted(|record| record.recovers = true);
-    let first = play_on(&mut observed, Some(&recovers), &mut now);
-    assert_eq!((first.first(), first.last()), (Some(&Step::SettleLease), Some(&Step::Start)));
+fn recoverable_instance_runs_only_with_valid_lease() {
+    let mut observed = ObservedState::default();
+    let mut now = Instant::now();
+    let recoverable = desired_instance(|record| record.recovers = true);
+    let initial_steps = run_until_settled(&mut observed, Some(&recoverable), &mut now);
+    assert_eq!((initial_steps.first(), initial_steps.last()), (Some(&Step::SettleLease), Some(&Step::Start)));
     assert!(observed.run.as_ref().is_some_and(|run| run.is_leased));
 
-    observed.end(GuestExit::Expired, (1, 0), now);
+    observed.on_guest_exit(GuestExit::Expired, (1, 0), now);
     observed.holds_lease = false;
-    assert!(observed.crash.is_none(), "the guest is not to blame");
-    play(&mut observed, Step::Seed, Some(&recovers), now);
-    assert_eq!(next(Some(&recovers), &observed, now), Next::Wait(LEASE_EVERY));
+    assert!(observed.crash.is_none(), "lease expiry is not a crash");
+    simulate_step(&mut observed, Step::Seed, Some(&recoverable), now);
+    assert_eq!(next(Some(&recoverable), &observed, now), Next::Wait(LEASE_POLL_INTERVAL));
     observed.holds_lease = true;
-    assert_eq!(next(Some(&recovers), &observed, now), one(Step::Start));
-    play(&mut observed, Step::Start, Some(&recovers), now);
+    assert_eq!(next(Some(&recoverable), &observed, now), single(Step::Start));
+    simulate_step(&mut observed, Step::Start, Some(&recoverable), now);
 
-    // It runs on without a lease when it is not to recover any more.
-    let stays = wanted(|record| record.is_leased = true);
-    observed.renew(&stays);
-    assert_eq!(next(Some(&stays), &observed, now), one(Step::SettleLease));
-    play(&mut observed, Step::SettleLease, Some(&stays), now);
-    assert_eq!(next(Some(&stays), &observed, now), Next::Settled);
+    // When recovery is disabled, the guest keeps running without a lease.
+    let unrecoverable = desired_instance(|record| record.is_leased = true);
+    observed.on_desired_change(&unrecoverable);
+    assert_eq!(next(Some(&unrecoverable), &observed, now), single(Step::SettleLease));
+    simulate_step(&mut observed, Step::SettleLease, Some(&unrecoverable), now);
+    assert_eq!(next(Some(&unrecoverable), &observed, now), Next::Settled);
     assert!(observed.run.is_some_and(|run| !run.is_leased));
 }
 
 #[test]
-fn instance_leaves_when_all_of_its_data_is_elsewhere_as_well() {
-    let (now, there_too) = (Instant::now(), "host-2".to_owned());
-    let (mut observed, mut cloud, id) = (running(now), Cloud::new(), Uuid::now_v7());
+fn instance_moves_once_replicas_are_in_sync() {
+    let now = Instant::now();
+    let destination = "host-2".to_owned();
+    let mut observed = running(now);
+    let mut fixture = PlanFixture::new();
+    let id = Uuid::now_v7();
     let mut record = examples::instance(&[DISK], &[PORT]);
-    (record.destination, record.patience_s) = (Some(there_too.clone()), 0);
-    cloud.put(Kind::Instance, id, &record);
+    record.destination = Some(destination.clone());
+    record.patience_s = 0;
+    fixture.put(Kind::Instance, id, &record);
     let mut volume = examples::volume();
-    volume.twin = Some(there_too.clone());
-    cloud.put(Kind::Volume, DISK, &volume);
-    let moving = cloud.instance(id);
-    observed.renew(&moving);
-    let copy = |counts, pair| Made::Copy {
+    volume.twin = Some(destination.clone());
+    fixture.put(Kind::Volume, DISK, &volume);
+    let moving = fixture.instance(id);
+    observed.on_desired_change(&moving);
+    let replica_output = |is_in_sync, mirror| StepOutput::Replica {
         id: DISK,
-        is_at: (counts, Some(there_too.clone())),
-        pairs: [(DISK, pair)].into(),
+        status: (is_in_sync, Some(destination.clone())),
+        mirrors: [(DISK, mirror)].into(),
     };
     let next = |observed: &ObservedState| next(Some(&moving), observed, now);
-    assert_eq!(next(&observed), one(Step::FillCopy(DISK)));
-    observed.after(Step::FillCopy(DISK), copy(false, MirrorState::Filling(1)), Some(&moving), now);
+    assert_eq!(next(&observed), single(Step::FillCopy(DISK)));
+    observed.apply_step(
+        Step::FillCopy(DISK),
+        replica_output(false, MirrorState::Syncing(1)),
+        Some(&moving),
+        now,
+    );
     assert!(matches!(next(&observed), Next::Wait(_)));
-    observed.copies.pairs = [(DISK, MirrorState::Filled)].into();
-    assert_eq!(next(&observed), one(Step::CountCopy(DISK)));
-    observed.after(Step::CountCopy(DISK), copy(true, MirrorState::Joined), Some(&moving), now);
+    observed.replication.mirrors = [(DISK, MirrorState::Synced)].into();
+    assert_eq!(next(&observed), single(Step::CountCopy(DISK)));
+    observed.apply_step(Step::CountCopy(DISK), replica_output(true, MirrorState::Active), Some(&moving), now);
     for step in [Step::SwitchOff, Step::Arrive] {
-        assert_eq!(next(&observed), one(step));
-        play(&mut observed, step, Some(&moving), now);
+        assert_eq!(next(&observed), single(step));
+        simulate_step(&mut observed, step, Some(&moving), now);
     }
-    assert!(matches!(next(&observed), Next::Wait(_)), "it is another machine's from now on");
+    assert!(matches!(next(&observed), Next::Wait(_)), "the instance now belongs to another node");
 }
 
 #[test]
-fn restore_of_a_snapshot_that_a_disk_lacks_is_dropped_and_the_guest_keeps_running() {
+fn restore_of_missing_snapshot_is_rejected_without_stopping_guest() {
     let mut now = Instant::now();
     let mut record = examples::instance(&[DISK], &[PORT]);
     record.restore = Some(RestoreRecord { count: 1, snapshot: SNAPSHOT });
-    let (instance, mut observed) =
-        (planned(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]), running(now));
-    observed.after(
+    let instance = planned_instance(&record, &[DISK], &[(SNAPSHOT, SnapshotState::Going)]);
+    let mut observed = running(now);
+    observed.apply_step(
         Step::CheckRestore(SNAPSHOT),
-        Made::Snapshot(Err("lacking".to_owned())),
+        StepOutput::Snapshot(Err("lacking".to_owned())),
         Some(&instance),
         now,
     );
     assert_eq!(
-        play_on(&mut observed, Some(&instance), &mut now),
+        run_until_settled(&mut observed, Some(&instance), &mut now),
         [Step::DropSnapshot(SNAPSHOT), Step::ForgetSnapshot(SNAPSHOT)]
     );
-    assert_eq!(observed.refusal, Some((record.generation, "lacking".to_owned())));
+    assert_eq!(observed.rejection, Some((record.generation, "lacking".to_owned())));
 }

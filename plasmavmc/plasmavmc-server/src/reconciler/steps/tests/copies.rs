@@ -1,22 +1,23 @@
-//! Whatever fails on the way, what a guest has flushed is on its disk, and in the copy of that as long as it counts.
+//! Checks under random faults that a guest's flushed writes are on its disk, and on the replica while that is
+//! recorded as in sync.
 
 mod world;
 
 use self::world::World;
 
-const LIVES: u64 = 300;
-const EVENTS: usize = 1_000;
+const SEED_COUNT: u64 = 300;
+const EVENTS_PER_SEED: usize = 1_000;
 
 #[test]
-fn what_a_guest_has_flushed_is_in_every_copy_that_counts() {
+fn flushed_writes_are_on_every_in_sync_replica() {
     let mut moves = 0;
-    for seed in 0..LIVES {
+    for seed in 0..SEED_COUNT {
         let mut world = World::new(seed);
-        for _ in 0..EVENTS {
-            world.happen();
-            assert!(world.has_all(), "{seed}: {world:?}");
+        for _ in 0..EVENTS_PER_SEED {
+            world.apply_random_event();
+            assert!(world.has_all_durable_writes(), "{seed}: {world:?}");
         }
         moves += world.moves();
     }
-    assert!(moves > LIVES, "hardly anything has happened");
+    assert!(moves > SEED_COUNT, "the simulation produced too few moves");
 }

@@ -1,4 +1,5 @@
-//! An instance with one disk, which has a copy at another machine. The decisions are the real ones; all else is as simple as it can be.
+//! Simulates an instance with one disk that is replicated to another node. The planner is the production
+//! code; the rest is a minimal model.
 
 mod worker;
 
@@ -15,206 +16,223 @@ use crate::{
     },
     plan::{
         Instance,
-        examples::{self, Cloud},
+        examples::{self, PlanFixture},
     },
     reconciler::{journal::History, observed::ObservedState},
 };
 
 const DISK: Uuid = Uuid::from_u128(1);
-const OTHER: &str = "host-2";
+const REPLICA_NODE: &str = "host-2";
 
 #[derive(Debug)]
 pub(super) struct World {
-    dice: StdRng,
+    rng: StdRng,
     now: Instant,
-    /// As the store has them, and as the machine knows them.
+    /// The instance's record in the store.
     record: InstanceRecord,
-    counts: bool,
+    /// Whether the store records the replica as in sync.
+    is_in_sync: bool,
+    /// The node's cached view of the records.
     plan: Arc<Instance>,
     observed: ObservedState,
-    /// What a new process will know, and what one at the other machine would.
-    written: [History; 2],
+    /// The journals on the current node and on the other one.
+    journals: [History; 2],
     guest: Option<Qemu>,
-    /// The last write that the disk has, and the copy. Nothing is sure of one that is being filled.
+    /// The sequence number of the last write on the disk.
     disk: u64,
-    copy: Option<u64>,
-    last: u64,
-    /// What the guest was told to be there for good.
-    kept: u64,
-    is_reached: bool,
+    /// The sequence number of the last write on the replica, or `None` until it is synchronized.
+    replica: Option<u64>,
+    last_write: u64,
+    /// The last write acknowledged to the guest as durable.
+    last_durable_write: u64,
+    is_replica_reachable: bool,
     moves: u64,
 }
 
 #[derive(Debug)]
 struct Qemu {
-    order: GuestSpec,
-    pair: MirrorState,
-    stands: bool,
-    ending: Option<GuestExit>,
+    spec: GuestSpec,
+    mirror: MirrorState,
+    is_paused: bool,
+    exit: Option<GuestExit>,
 }
 
-/// The records as the machine follows them.
-fn planned(record: &InstanceRecord, counts: bool) -> Arc<Instance> {
-    let (mut cloud, mut volume, id) = (Cloud::new(), examples::volume(), Uuid::nil());
-    volume.twin = Some(OTHER.to_owned());
-    volume.copies.extend(counts.then(|| OTHER.to_owned()));
-    cloud.put(Kind::Instance, id, record);
-    cloud.put(Kind::Volume, DISK, &volume);
-    cloud.instance(id)
+/// Builds the node's view of the given records.
+fn planned_instance(record: &InstanceRecord, is_in_sync: bool) -> Arc<Instance> {
+    let mut fixture = PlanFixture::new();
+    let mut volume = examples::volume();
+    let id = Uuid::nil();
+    volume.twin = Some(REPLICA_NODE.to_owned());
+    volume.copies.extend(is_in_sync.then(|| REPLICA_NODE.to_owned()));
+    fixture.put(Kind::Instance, id, record);
+    fixture.put(Kind::Volume, DISK, &volume);
+    fixture.instance(id)
 }
 
 impl Qemu {
-    fn runs(&self) -> bool {
-        self.ending.is_none() && !self.stands
+    fn is_running(&self) -> bool {
+        self.exit.is_none() && !self.is_paused
     }
 
-    fn has_kept_copies(&self) -> bool {
-        self.ending == Some(GuestExit::SwitchedOff) && self.pair != MirrorState::Failed
+    fn exited_in_sync(&self) -> bool {
+        self.exit == Some(GuestExit::SwitchedOff) && self.mirror != MirrorState::Failed
     }
 }
 
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let mut record = examples::instance(&[DISK], &[]);
-        (record.recovers, record.is_leased, record.patience_s) = (true, true, 0);
+        record.recovers = true;
+        record.is_leased = true;
+        record.patience_s = 0;
         Self {
-            dice: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             now: Instant::now(),
-            counts: false,
-            plan: planned(&record, false),
+            is_in_sync: false,
+            plan: planned_instance(&record, false),
             record,
             observed: ObservedState::default(),
-            written: Default::default(),
+            journals: Default::default(),
             guest: None,
             disk: 0,
-            copy: None,
-            last: 0,
-            kept: 0,
-            is_reached: true,
+            replica: None,
+            last_write: 0,
+            last_durable_write: 0,
+            is_replica_reachable: true,
             moves: 0,
         }
     }
 
-    /// How often the instance has come to another machine.
+    /// Returns how many times the instance has changed nodes.
     pub(super) fn moves(&self) -> u64 {
         self.moves
     }
 
-    pub(super) fn has_all(&self) -> bool {
-        self.disk >= self.kept && (!self.counts || self.copy >= Some(self.kept))
+    pub(super) fn has_all_durable_writes(&self) -> bool {
+        self.disk >= self.last_durable_write
+            && (!self.is_in_sync || self.replica >= Some(self.last_durable_write))
     }
 
-    pub(super) fn happen(&mut self) {
-        match self.dice.random_range(0..100) {
-            0..35 => self.work(),
+    pub(super) fn apply_random_event(&mut self) {
+        match self.rng.random_range(0..100) {
+            0..35 => self.reconcile_once(),
             35..55 => self.write(),
             55..62 => self.flush(),
-            62..72 => self.fill(),
-            72..80 => self.learn(),
-            80..83 => self.is_reached = !self.is_reached,
-            83..86 => self.is_reached = true,
+            62..72 => self.complete_sync(),
+            72..80 => self.refresh_cache(),
+            80..83 => self.is_replica_reachable = !self.is_replica_reachable,
+            83..86 => self.is_replica_reachable = true,
             86 => self.crash(),
-            87..90 => self.rest(),
-            // Another process begins.
+            87..90 => self.power_off(),
+            // The server process restarts.
             90..92 => {
                 self.observed = ObservedState {
-                    is_unsure: true,
-                    past: self.written[0].clone(),
+                    is_guest_unknown: true,
+                    history: self.journals[0].clone(),
                     ..ObservedState::default()
                 };
             }
             92..95 => {
-                self.record.power = if self.dice.random_bool(0.3) { Power::Off } else { Power::Running };
+                self.record.power = if self.rng.random_bool(0.3) { Power::Off } else { Power::Running };
                 self.record.generation += 1;
             }
             95..97 => {
-                self.record.destination = self.record.destination.is_none().then(|| OTHER.to_owned());
+                self.record.destination = self.record.destination.is_none().then(|| REPLICA_NODE.to_owned());
                 self.record.generation += 1;
             }
-            // The machine is lost.
-            97 if self.counts => self.swap(false),
-            // Something has changed, but what was said last is not known yet.
-            _ => self.observed.renew(&self.plan),
+            // The node fails.
+            97 if self.is_in_sync => self.switch_nodes(false),
+            // A record changes while the cache still lacks the last commit.
+            _ => self.observed.on_desired_change(&self.plan),
         }
     }
 
     fn write(&mut self) {
-        let Some(guest) = self.guest.as_mut().filter(|guest| guest.runs()) else { return };
-        self.last += 1;
-        match (guest.pair, self.is_reached) {
-            (MirrorState::Joined, false) => {
-                (guest.pair, guest.stands) = (MirrorState::Failed, true);
-                self.disk = if self.dice.random_bool(0.5) { self.last } else { self.disk };
+        let Some(guest) = self.guest.as_mut().filter(|guest| guest.is_running()) else { return };
+        self.last_write += 1;
+        match (guest.mirror, self.is_replica_reachable) {
+            (MirrorState::Active, false) => {
+                guest.mirror = MirrorState::Failed;
+                guest.is_paused = true;
+                self.disk = if self.rng.random_bool(0.5) { self.last_write } else { self.disk };
                 return;
             }
-            (MirrorState::Joined | MirrorState::Filled, true) => self.copy = Some(self.last),
-            (MirrorState::Filling(_) | MirrorState::Filled, false) => guest.pair = MirrorState::Failed,
+            (MirrorState::Active | MirrorState::Synced, true) => self.replica = Some(self.last_write),
+            (MirrorState::Syncing(_) | MirrorState::Synced, false) => guest.mirror = MirrorState::Failed,
             _ => {}
         }
-        (self.disk, self.kept) = (self.last, self.last);
+        self.disk = self.last_write;
+        self.last_durable_write = self.last_write;
     }
 
-    /// The guest may have read what nobody has told it to be there.
+    /// Makes all data on the disk count as durable, because the guest may have read writes that were never
+    /// acknowledged.
     fn flush(&mut self) {
-        let Some(guest) = self.guest.as_mut().filter(|guest| guest.runs()) else { return };
-        if guest.pair == MirrorState::Joined && !self.is_reached {
-            (guest.pair, guest.stands) = (MirrorState::Failed, true);
+        let Some(guest) = self.guest.as_mut().filter(|guest| guest.is_running()) else { return };
+        if guest.mirror == MirrorState::Active && !self.is_replica_reachable {
+            guest.mirror = MirrorState::Failed;
+            guest.is_paused = true;
         } else {
-            self.kept = self.disk;
+            self.last_durable_write = self.disk;
         }
     }
 
-    fn fill(&mut self) {
-        let filling = self.guest.as_mut().filter(|guest| matches!(guest.pair, MirrorState::Filling(_)));
-        if let Some(guest) = filling.filter(|guest| guest.ending.is_none() && self.is_reached) {
-            (guest.pair, self.copy) = (MirrorState::Filled, Some(self.disk));
+    fn complete_sync(&mut self) {
+        let syncing_guest =
+            self.guest.as_mut().filter(|guest| matches!(guest.mirror, MirrorState::Syncing(_)));
+        if let Some(guest) = syncing_guest.filter(|guest| guest.exit.is_none() && self.is_replica_reachable) {
+            guest.mirror = MirrorState::Synced;
+            self.replica = Some(self.disk);
         }
     }
 
-    /// The guest is killed while it writes: only one of both may have that.
+    /// Kills the guest during a write, which may reach only the disk or only the replica.
     fn crash(&mut self) {
-        if self.guest.as_ref().is_some_and(|guest| guest.runs() && guest.pair == MirrorState::Joined) {
-            self.last += 1;
-            if self.dice.random_bool(0.5) {
-                self.disk = self.last;
+        if self.guest.as_ref().is_some_and(|guest| guest.is_running() && guest.mirror == MirrorState::Active)
+        {
+            self.last_write += 1;
+            if self.rng.random_bool(0.5) {
+                self.disk = self.last_write;
             } else {
-                self.copy = Some(self.last);
+                self.replica = Some(self.last_write);
             }
         }
-        self.end(GuestExit::Killed);
+        self.exit_guest(GuestExit::Killed);
     }
 
-    /// The guest switches itself off.
-    fn rest(&mut self) {
+    /// Makes the guest power itself off.
+    fn power_off(&mut self) {
         self.flush();
-        if self.guest.as_ref().is_some_and(Qemu::runs) {
-            self.end(GuestExit::SwitchedOff);
+        if self.guest.as_ref().is_some_and(Qemu::is_running) {
+            self.exit_guest(GuestExit::SwitchedOff);
         }
     }
 
-    fn end(&mut self, ending: GuestExit) {
-        if let Some(guest) = self.guest.as_mut().filter(|guest| guest.ending.is_none()) {
-            guest.ending = Some(ending);
+    fn exit_guest(&mut self, exit: GuestExit) {
+        if let Some(guest) = self.guest.as_mut().filter(|guest| guest.exit.is_none()) {
+            guest.exit = Some(exit);
         }
     }
 
-    /// The machine hears of what the store has.
-    fn learn(&mut self) {
-        self.plan = planned(&self.record, self.counts);
-        self.observed.renew(&self.plan);
+    /// Updates the node's cached records from the store.
+    fn refresh_cache(&mut self) {
+        self.plan = planned_instance(&self.record, self.is_in_sync);
+        self.observed.on_desired_change(&self.plan);
     }
 
-    /// The instance is at the other machine from now on, and what is left is its copy.
-    fn swap(&mut self, counts: bool) {
-        (self.disk, self.copy) = (self.copy.unwrap(), Some(self.disk));
-        (self.guest, self.counts, self.record.destination) = (None, counts, None);
+    /// Moves the instance to the other node. The disk and the replica exchange roles.
+    fn switch_nodes(&mut self, is_in_sync: bool) {
+        (self.disk, self.replica) = (self.replica.unwrap(), Some(self.disk));
+        self.guest = None;
+        self.is_in_sync = is_in_sync;
+        self.record.destination = None;
         self.record.epoch += 1;
         self.moves += 1;
-        self.written.reverse();
-        if self.dice.random_bool(0.5) {
-            self.written[1] = History::default();
+        self.journals.reverse();
+        if self.rng.random_bool(0.5) {
+            self.journals[1] = History::default();
         }
-        self.observed = ObservedState { past: self.written[0].clone(), ..ObservedState::default() };
-        self.learn();
+        self.observed = ObservedState { history: self.journals[0].clone(), ..ObservedState::default() };
+        self.refresh_cache();
     }
 }

@@ -1,20 +1,20 @@
-//! Who looks after the instance, and does what comes next. One step of ten fails.
+//! A model of the instance's worker, in which one operation in ten fails.
 
 use rand::RngExt as _;
 
-use super::{DISK, OTHER, Qemu, World};
+use super::{DISK, Qemu, REPLICA_NODE, World};
 use crate::{
     hypervisor::{GuestExit, MirrorState},
     reconciler::{
         run::Run,
-        steps::{Next, Step, next, tests::play},
+        steps::{Next, Step, next, tests::simulate_step},
     },
 };
 
 impl World {
-    /// One round.
-    pub(super) fn work(&mut self) {
-        self.notice();
+    /// Runs one iteration of the worker's loop.
+    pub(super) fn reconcile_once(&mut self) {
+        self.observe_guest();
         if self.observed.is_ahead_of(self.plan.record()) {
             return;
         }
@@ -22,174 +22,185 @@ impl World {
         match next(Some(&self.plan), &self.observed, self.now) {
             Next::Do(steps) => {
                 for step in steps {
-                    if self.carry_out(step).is_none() {
-                        self.observed.copies.doubt();
+                    if self.execute(step).is_none() {
+                        self.observed.replication.mark_stale();
                         if step == Step::Start {
-                            self.observed.doubt();
+                            self.observed.invalidate();
                         }
                     }
                 }
             }
-            Next::Wait(pause) => self.now += pause,
-            Next::Settled | Next::Over => self.settle(),
+            Next::Wait(delay) => self.now += delay,
+            Next::Settled | Next::Removed => self.settle(),
         }
     }
 
-    fn notice(&mut self) {
+    fn observe_guest(&mut self) {
         let (Some(run), Some(guest)) = (&mut self.observed.run, &self.guest) else { return };
-        if let Some(ending) = &guest.ending {
+        if let Some(exit) = &guest.exit {
             let record = self.plan.record();
-            self.observed.past.is_clean = guest.has_kept_copies();
-            self.observed.end(ending.clone(), (record.generation, record.restarts), self.now);
-        } else if guest.pair == MirrorState::Failed || self.observed.copies.are_changing() {
-            run.is_paused = guest.stands;
-            self.observed.copies.see([(DISK, guest.pair)].into());
+            self.observed.history.is_clean = guest.exited_in_sync();
+            self.observed.on_guest_exit(exit.clone(), (record.generation, record.restarts), self.now);
+        } else if guest.mirror == MirrorState::Failed || self.observed.replication.needs_polling() {
+            run.is_paused = guest.is_paused;
+            self.observed.replication.set_mirrors([(DISK, guest.mirror)].into());
         }
     }
 
     fn settle(&mut self) {
-        self.observed.past.generation = self.plan.record().generation;
-        self.observed.past.runs = self.observed.run.is_some();
-        self.write_down();
+        self.observed.history.generation = self.plan.record().generation;
+        self.observed.history.runs = self.observed.run.is_some();
+        self.write_journal();
         let run = self.observed.run.as_ref().filter(|run| !run.is_paused);
-        if let Some(step) = run.and_then(|run| self.observed.copies.beside(&self.plan, run, self.now))
-            && self.carry_out(step).is_none()
+        if let Some(step) =
+            run.and_then(|run| self.observed.replication.background_step(&self.plan, run, self.now))
+            && self.execute(step).is_none()
         {
-            self.observed.copies.doubt();
+            self.observed.replication.mark_stale();
         }
     }
 
-    fn write_down(&mut self) {
-        if self.luck().is_some() {
-            self.written[0] = self.observed.past.clone();
+    fn write_journal(&mut self) {
+        if self.maybe_fail().is_some() {
+            self.journals[0] = self.observed.history.clone();
         }
     }
 
-    /// `None`: something fails.
-    fn luck(&mut self) -> Option<()> {
-        self.dice.random_bool(0.9).then_some(())
+    /// Returns `None` one time in ten, to inject a failure.
+    fn maybe_fail(&mut self) -> Option<()> {
+        self.rng.random_bool(0.9).then_some(())
     }
 
-    /// Does a step; `None`: it was not done, or not all of it.
-    fn carry_out(&mut self, step: Step) -> Option<()> {
-        self.luck()?;
+    /// Executes a step. Returns `None` if it failed, possibly after a partial effect.
+    fn execute(&mut self, step: Step) -> Option<()> {
+        self.maybe_fail()?;
         match step {
             Step::Start => return self.start(),
-            Step::JoinCopy(_) => return self.join().or_else(|| self.part()),
-            Step::PartCopy(_) => return self.part(),
-            Step::FillCopy(_) => return self.begin_to_fill(),
-            Step::CountCopy(_) => return self.count(),
-            Step::Arrive if self.record.destination.is_some() && self.counts => {
-                self.swap(self.observed.past.is_clean);
+            Step::JoinCopy(_) => return self.attach_replica().or_else(|| self.detach_replica()),
+            Step::PartCopy(_) => return self.detach_replica(),
+            Step::FillCopy(_) => return self.start_replica_sync(),
+            Step::CountCopy(_) => return self.finish_replica_sync(),
+            Step::Arrive if self.record.destination.is_some() && self.is_in_sync => {
+                self.switch_nodes(self.observed.history.is_clean);
                 return Some(());
             }
-            Step::Find => self.welcome(true),
+            Step::Find => self.track_guest(true),
             Step::Resume => {
-                self.ensure_counts_are_known()?;
-                self.alive()?.stands = false;
+                self.verify_replica_status()?;
+                self.live_guest()?.is_paused = false;
             }
             Step::SwitchOff => {
-                self.end(GuestExit::SwitchedOff);
-                self.observed.past.is_clean = self.guest.as_ref().is_some_and(Qemu::has_kept_copies);
+                self.exit_guest(GuestExit::SwitchedOff);
+                self.observed.history.is_clean = self.guest.as_ref().is_some_and(Qemu::exited_in_sync);
             }
             _ => {}
         }
-        play(&mut self.observed, step, Some(&self.plan), self.now);
+        simulate_step(&mut self.observed, step, Some(&self.plan), self.now);
         Some(())
     }
 
-    fn alive(&mut self) -> Option<&mut Qemu> {
-        self.guest.as_mut().filter(|guest| guest.ending.is_none())
+    fn live_guest(&mut self) -> Option<&mut Qemu> {
+        self.guest.as_mut().filter(|guest| guest.exit.is_none())
     }
 
-    fn ensure_counts_are_known(&self) -> Option<()> {
-        (self.observed.copies.counts(&self.plan, DISK) == self.counts).then_some(())
+    fn verify_replica_status(&self) -> Option<()> {
+        (self.observed.replication.is_in_sync(&self.plan, DISK) == self.is_in_sync).then_some(())
     }
 
     fn start(&mut self) -> Option<()> {
-        self.ensure_counts_are_known()?;
-        if self.alive().is_some() || self.record.epoch != self.plan.record().epoch {
+        self.verify_replica_status()?;
+        if self.live_guest().is_some() || self.record.epoch != self.plan.record().epoch {
             return None;
         }
-        let order = self.observed.order(&self.plan);
+        let spec = self.observed.guest_spec(&self.plan);
         self.guest =
-            Some(Qemu { pair: MirrorState::Alone, stands: order.begins_paused, ending: None, order });
-        self.luck()?;
-        self.welcome(false);
+            Some(Qemu { mirror: MirrorState::Unmirrored, is_paused: spec.begins_paused, exit: None, spec });
+        self.maybe_fail()?;
+        self.track_guest(false);
         Some(())
     }
 
-    /// A guest runs, or has run.
-    fn welcome(&mut self, is_found: bool) {
+    /// Starts tracking a started or adopted guest, which may already have exited.
+    fn track_guest(&mut self, is_adopted: bool) {
         let Some(guest) = &self.guest else { return };
-        let (order, pair, ending) = (guest.order.clone(), guest.pair, guest.ending.clone());
-        let stands = !is_found && order.begins_paused;
-        let is_fresh = stands && self.observed.past.is_clean;
-        let run = Run::new(&order, guest.stands, self.now);
-        self.observed.past.is_clean &= ending == Some(GuestExit::SwitchedOff);
-        if self.written[0].is_clean || is_fresh {
-            self.write_down();
+        let spec = guest.spec.clone();
+        let mirror = guest.mirror;
+        let exit = guest.exit.clone();
+        let has_never_run = !is_adopted && spec.begins_paused;
+        let is_fresh = has_never_run && self.observed.history.is_clean;
+        let run = Run::new(&spec, guest.is_paused, self.now);
+        self.observed.history.is_clean &= exit == Some(GuestExit::SwitchedOff);
+        if self.journals[0].is_clean || is_fresh {
+            self.write_journal();
         }
-        let is_fresh = is_fresh && self.written[0] == self.observed.past;
-        self.observed.copies.begin([(DISK, pair)].into());
-        self.observed.begin(Run { stands, is_fresh, ..run });
-        match ending {
+        let is_fresh = is_fresh && self.journals[0] == self.observed.history;
+        self.observed.replication.reset([(DISK, mirror)].into());
+        self.observed.on_guest_start(Run { has_never_run, is_fresh, ..run });
+        match exit {
             None => {}
-            Some(ending) if self.observed.past.runs => {
-                self.observed.end(ending, (self.observed.past.generation, order.restarts), self.now);
+            Some(exit) if self.observed.history.runs => {
+                self.observed.on_guest_exit(
+                    exit,
+                    (self.observed.history.generation, spec.restarts),
+                    self.now,
+                );
             }
-            Some(_known) => self.observed.run = None,
+            Some(_handled) => self.observed.run = None,
         }
     }
 
-    /// Tells everybody whether the copy counts. The answer may be lost.
-    fn say(&mut self, counts: bool) -> Option<()> {
-        self.luck()?;
-        self.counts = counts;
-        self.luck()
+    /// Commits the replica's in-sync status. Either the request or the response may be lost.
+    fn commit_in_sync(&mut self, is_in_sync: bool) -> Option<()> {
+        self.maybe_fail()?;
+        self.is_in_sync = is_in_sync;
+        self.maybe_fail()
     }
 
-    /// How the copy is doing after a step.
-    fn take(&mut self, counts: bool, is_there: bool) -> Option<()> {
-        let pairs = [(DISK, self.alive()?.pair)].into();
-        self.observed.copies.take(DISK, (counts, is_there.then(|| OTHER.to_owned())), pairs);
+    /// Updates the observed replica state after a step.
+    fn update_replica(&mut self, is_in_sync: bool, has_replica: bool) -> Option<()> {
+        let mirrors = [(DISK, self.live_guest()?.mirror)].into();
+        self.observed.replication.update_replica(
+            DISK,
+            (is_in_sync, has_replica.then(|| REPLICA_NODE.to_owned())),
+            mirrors,
+        );
         Some(())
     }
 
-    fn join(&mut self) -> Option<()> {
-        let may_write = self.counts && self.record.epoch == self.plan.record().epoch;
-        (may_write && self.is_reached).then_some(())?;
-        self.alive()?.pair = MirrorState::Joined;
-        self.take(true, true)
+    fn attach_replica(&mut self) -> Option<()> {
+        let may_write = self.is_in_sync && self.record.epoch == self.plan.record().epoch;
+        (may_write && self.is_replica_reachable).then_some(())?;
+        self.live_guest()?.mirror = MirrorState::Active;
+        self.update_replica(true, true)
     }
 
-    fn part(&mut self) -> Option<()> {
-        self.say(false)?;
-        self.alive()?.pair = MirrorState::Alone;
-        self.take(false, false)
+    fn detach_replica(&mut self) -> Option<()> {
+        self.commit_in_sync(false)?;
+        self.live_guest()?.mirror = MirrorState::Unmirrored;
+        self.update_replica(false, false)
     }
 
-    fn begin_to_fill(&mut self) -> Option<()> {
-        (self.is_reached && !self.counts).then_some(())?;
-        self.alive()?.pair = MirrorState::Alone;
-        self.copy = None;
-        self.luck()?;
-        self.alive()?.pair = MirrorState::Filling(0);
-        self.take(false, true)
+    fn start_replica_sync(&mut self) -> Option<()> {
+        (self.is_replica_reachable && !self.is_in_sync).then_some(())?;
+        self.live_guest()?.mirror = MirrorState::Unmirrored;
+        self.replica = None;
+        self.maybe_fail()?;
+        self.live_guest()?.mirror = MirrorState::Syncing(0);
+        self.update_replica(false, true)
     }
 
-    fn count(&mut self) -> Option<()> {
-        let is_reached = self.is_reached;
-        let guest = self.alive()?;
-        match guest.pair {
-            MirrorState::Filled => {
-                guest.pair = if is_reached { MirrorState::Joined } else { MirrorState::Alone };
+    fn finish_replica_sync(&mut self) -> Option<()> {
+        let is_reachable = self.is_replica_reachable;
+        let guest = self.live_guest()?;
+        match guest.mirror {
+            MirrorState::Synced => {
+                guest.mirror = if is_reachable { MirrorState::Active } else { MirrorState::Unmirrored };
             }
-            MirrorState::Joined => {}
+            MirrorState::Active => {}
             _ => return None,
         }
-        (guest.pair == MirrorState::Joined).then_some(())?;
-        self.say(true)?;
-        self.take(true, true)
+        (guest.mirror == MirrorState::Active).then_some(())?;
+        self.commit_in_sync(true)?;
+        self.update_replica(true, true)
     }
 }
